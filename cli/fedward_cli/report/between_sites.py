@@ -48,7 +48,7 @@ def differences(split: SplitScores, result: Result) -> Iterator[str]:
         # The result of an earlier release has counted such sites too.
         found = [each for each in found if each.sites <= len(scores) - small]
     if not found:
-        yield "How much of that is chance is unknown."
+        yield "It is not known how much of this variation is due to chance."
         return
     most = max(found, key=lambda each: each.i_squared)
     which = f" for {split.label_name(most.label)}, the highest of the classes" if len(labels) > 1 else ""
@@ -56,9 +56,9 @@ def differences(split: SplitScores, result: Result) -> Iterator[str]:
     if most.sites < len(scores):
         whose = f"the variation between the {most.sites} hospitals with enough patients that is"
     yield (
-        f"I², the share of {whose} beyond chance, is {100 * most.i_squared:.0f} %{which} (Cochran's Q "
-        f"{most.q:.1f}, {plural(most.sites - 1, 'degree')} of freedom). With few hospitals or patients it is a rough "
-        "guide, and a low value does not show that they are alike."
+        f"I², the share of {whose} beyond chance, is {100 * most.i_squared:.0f} %{which} (Cochran's Q {most.q:.1f}, "
+        f"{plural(most.sites - 1, 'degree')} of freedom). With few hospitals or patients, this estimate of "
+        "heterogeneity is rough, and a low value does not prove equal performance."
     )
 
 

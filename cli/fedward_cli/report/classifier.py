@@ -32,9 +32,9 @@ def confusion_matrices(split: SplitScores, result: Result) -> list[Matrix]:
     if matrix := split.matrices.get(("", "")):
         negative, positive = split.two_classes
         found, missed, cleared, mistaken = _cells(matrix)
-        header = [f"{'patients' if matrix.sides[0].has_noise else 'cases'} that are", f"called {positive}"]
+        header = [f"ground truth ({'patients' if matrix.sides[0].has_noise else 'cases'})", f"predicted {positive}"]
         rows = [[positive, found, missed], [negative, mistaken, cleared]]
-        return [Matrix(Table([*header, f"called {negative}"], rows))]
+        return [Matrix(Table([*header, f"predicted {negative}"], rows))]
     return [Matrix(_table(each), (*_gaps(each), *_kappa(each))) for each in matrices_of(split, result)]
 
 
@@ -56,8 +56,8 @@ def _table(matrix: ClassMatrix) -> Table:
             continue
         cells = [_range(*matrix.limits(label, called)) for called in matrix.names]
         rows.append([name + _PARTIAL * is_withheld, *cells, f"{matrix.cases(label):,}"])
-    corner = f"given {matrix.target or 'class'}"
-    return Table([corner, *(f"called {name}" for name in matrix.names.values()), "cases"], rows)
+    corner = f"true {matrix.target or 'class'}"
+    return Table([corner, *(f"predicted {name}" for name in matrix.names.values()), "cases"], rows)
 
 
 def _range(least: int, most: int) -> str:
@@ -70,14 +70,14 @@ def _gaps(matrix: ClassMatrix) -> Iterator[str]:
         keeping = [name for name, site in matrix.sites.items() if any(site.missed.values())]
         yield (
             f"A range stands for a count that {listed(keeping)} did not release, because of minCases or a version "
-            "before 0.7. It follows from the sums of rows and columns."
+            "before 0.7. The range is derived from the row and column totals."
         )
     withheld: dict[str, list[str]] = {}
     for label, name in matrix.names.items():
         if sites := matrix.without(label):
             withheld.setdefault(listed(sites), []).append(name)
     for sites_listed, names in withheld.items():
-        yield f"The rows of {listed(names)} lack any cases of {sites_listed}, which did not release these classes."
+        yield f"The rows of {listed(names)} exclude the cases from {sites_listed}, which did not release these classes."
 
 
 def _kappa(matrix: ClassMatrix) -> Iterator[str]:
@@ -92,7 +92,7 @@ def _kappa(matrix: ClassMatrix) -> Iterator[str]:
     if kappa.estimate and kappa.estimate.low is not None:
         value += f" (95% CI {kappa.estimate.low:.3f} to {kappa.estimate.high:.3f})"
     without = f", without {listed(kappa.without)}," if kappa.without else ""
-    yield f"Quadratic weighted kappa{without} is {value}. It takes the classes for ordered grades."
+    yield f"Quadratic weighted kappa{without} is {value}. It treats the classes as ordered grades."
 
 
 def against_the_rest(split: SplitScores) -> Table:
@@ -143,15 +143,21 @@ def calibration_notes(split: SplitScores, result: Result) -> Iterator[str]:
     if not all(curve.details for curve in curves):
         yield "An earlier release stored no intervals. Where sites set minCases, the curve is smoothed."
     elif bound := max((bound for curve in curves for *_, bound in curve.details), default=0):
-        yield f"Smoothed, because sites merge similar scores: a share is off by at most {wording.bound(bound)}."
+        yield (
+            "The curve is smoothed, because sites bin similar probabilities. Each frequency is off by at most "
+            f"{wording.bound(bound)}."
+        )
 
 
 def roc_notes(split: SplitScores, result: Result) -> Iterator[str]:
     """Yield a caption if a split's ROC curves are smoothed or drawn from noisy counts."""
     bounds = [curve.error_bound for curve in result.roc if curve.split == split.split]
     if any(score.has_noise for score in split.overall):
-        yield "Drawn through noisy counts at fixed thresholds."
+        yield "The curve is based on noisy counts at fixed thresholds."
     elif None in bounds:
         yield "Where sites set minCases, the curve is smoothed."
     elif bound := max(filter(None, bounds), default=0):
-        yield f"Smoothed, because sites merge similar scores: a point is off by at most {wording.bound(bound)}."
+        yield (
+            "The curve is smoothed, because sites bin similar probabilities. Each point is off by at most "
+            f"{wording.bound(bound)}."
+        )

@@ -105,7 +105,7 @@ class RunComparison:
         for split in SPLITS:
             for run, scores in self._having(split).items():
                 for score in scores.overall:
-                    row = rows.setdefault((split, _row_name(score, scores)), [UNKNOWN] * len(self.names))
+                    row = rows.setdefault((self._term(split), _row_name(score, scores)), [UNKNOWN] * len(self.names))
                     row[run] = wording.figure(score)
         return Table(["split", "metric", *self.names], [[*key, *row] for key, row in rows.items()])
 
@@ -138,7 +138,7 @@ class RunComparison:
             yield from notes_on(self._paired)
             yield INTERVALS
         elif not self.folds:
-            yield "Intervals (95 %) are each run's own. They do not test the difference between runs."
+            yield "Each 95% CI describes a single run. The CIs do not test the difference between runs."
 
     def _findings_of_runs(self) -> Iterator[str]:
         """Yield each run's findings. One that several folds share is named once."""
@@ -151,7 +151,7 @@ class RunComparison:
 
     def _changes_of_test(self) -> Iterator[str]:
         if not self._paired.has_same_cases:
-            yield "The runs' own scores are of different cases. Compare the paired ones, which cover the common cases."
+            yield "The runs were scored on different cases. Compare the paired scores, which use only the shared cases."
         if changed := count_changed_labels(self._paired.runs):
             yield (
                 f"warning: The labels of {wording.plural(changed, 'test case')} have changed between the runs, which "
@@ -163,7 +163,7 @@ class RunComparison:
         for split in SPLITS:
             cases = {_cases(scores) for scores in self._having(split).values()}
             if len(cases) > 1:
-                yield f"The {split} scores are of different sites or numbers of cases."
+                yield f"The {self._term(split)} scores are based on different sites or numbers of cases."
         changed = [row[0] for row in self.differences().rows if row[0] in _SPLIT_SETTINGS]
         split_seeds = {each.get(_SPLIT_SEED, each.get("seed")) for each in self._settings if each}
         if len(split_seeds) == 1:
@@ -192,6 +192,9 @@ class RunComparison:
     def _having(self, split: Split) -> dict[int, SplitScores]:
         return {run: board[split] for run, board in enumerate(self._boards) if split in board}
 
+    def _term(self, split: Split) -> str:
+        return " or ".join(sorted({scores.term for scores in self._having(split).values()}))
+
     def _details(self, split: Split) -> dict[str, object]:
         """Return the tables and the forest plot that compare the runs on one split, overall, by site and by label.
 
@@ -207,9 +210,8 @@ class RunComparison:
         def row(site: str, label: str) -> list[str]:
             return [site or label, *(wording.figure(scores.get(site, metric, label)) for scores in runs.values())]
 
-        term = " or ".join(sorted({scores.term for scores in runs.values()}))
         return {
-            "title": f"{term.capitalize()}: {wording.title(metric)}",
+            "title": f"{self._term(split).capitalize()}: {wording.title(metric)}",
             "by_run": Table(["run", "value", "basis"], by_run),
             "forest": charts.forest(list(overall.values())),
             "by_site": Table(["site", *runs], [row(site, "") for site in sites]),
@@ -295,7 +297,7 @@ def _facts(out: Path, result: Result) -> dict[str, str]:
     return {
         "state": result.state,
         "rounds": f"{result.rounds_done} of {result.rounds_planned}",
-        "model of round": str(result.model.round) if result.model else UNKNOWN,
+        "checkpoint from round": str(result.model.round) if result.model else UNKNOWN,
         "duration": wording.duration(result),
         "uploaded": do_filesizeformat(result.nbytes_up),
     }

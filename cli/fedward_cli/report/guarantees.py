@@ -26,26 +26,32 @@ def notes(result: Result) -> Iterator[str]:
     if network.is_secure:
         sites = sum(not site.is_external for site in result.sites)
         summed = f"a sum of {summed_sites(network.quorum, sites)}" if network.quorum else "their sum"
-        yield f"The updates were masked: the hub could read only {summed}, which is no guarantee for a patient."
+        yield (
+            f"Secure aggregation masked the updates, so the hub could read only {summed}. This alone is not a privacy "
+            "guarantee for a patient."
+        )
     if network.runs_foreign_code:
         yield (
-            "The job has its own code or image. A hospital cannot check that such code limits the part of each "
-            "patient, so no ε for a single patient is guaranteed."
+            "The job has its own code or image. A hospital cannot check that such code limits each patient's "
+            "contribution, so no patient-level ε is guaranteed."
         )
     elif loss := next(filter(None, (patient_loss(site, network) for site in result.sites)), None):
         training = guarantee_of(result, Scope.TRAINING, loss)
-        yield f"A training {training.unit}'s ε is that of this job's planned rounds{training.condition}."
+        yield f"The ε for a training {training.unit} covers all planned rounds of this job{training.condition}."
         yield f"{training.neighbours}. {training.caveat}".strip()
     if network.has_initial_weights:
         yield (
             "The job started from supplied weights. Nothing in this job protects the patients on whom those weights "
             "were trained, even if they took part again."
         )
-    yield "Without differential privacy, updates and weights can reveal which patients took part, and more."
+    yield (
+        "Without differential privacy, updates and weights can leak information about patients, including who took "
+        "part."
+    )
     scores = score_loss(result)
     if scores and scores.is_meaningful:
         held_out = guarantee_of(result, Scope.HELD_OUT, scores)
         yield f"The scores have noise: for {held_out.whom} {held_out.figures}."
     else:
-        yield "The scores have no privacy guarantee, so they can reveal facts about single patients."
+        yield "The scores have no privacy guarantee, so they can reveal information about individual patients."
     yield f"{UNPROTECTED} They are outside any privacy guarantee."

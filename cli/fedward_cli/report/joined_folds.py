@@ -43,7 +43,7 @@ class JoinedFolds:
         groups = {"": self._parts} | by_site
         self.scores = tuple(score for site, parts in groups.items() for score in self._joined(site, parts))
         self._board = scoreboard(self._result.model_copy(update={"scores": self.scores})) if self.scores else []
-        self.heading = f"Cross-validation: the tests of all {len(partition.runs)} folds together"
+        self.heading = f"Cross-validation: pooled test results of all {len(partition.runs)} folds"
 
     def table(self) -> Table:
         """Return a row for each metric, followed by the main metric for each fold, site, and region or class."""
@@ -80,8 +80,8 @@ class JoinedFolds:
         yield from (f"warning: {each}" for each in self._partition.warnings())
         if withheld := [name for name, part in self._parts.items() if not self._is_whole(part)]:
             yield (
-                f"warning: The cross-validation lacks scores of {listed(withheld)}, so it may not cover every patient. "
-                "Take fewer folds if a fold has fewer patients of a class than minCases."
+                f"warning: The cross-validation lacks scores of {listed(withheld)}, so it may not cover every "
+                "patient. Use fewer folds if a fold has fewer patients of a class than minCases."
             )
         if self._result.regions and (unjoined := self._without_overall_figure()):
             yield (
@@ -89,9 +89,14 @@ class JoinedFolds:
                 "others could be biased, or the folds use different definitions of a lesion."
             )
         if fields := self._differing_settings():
-            yield f"warning: The folds differ in {listed(fields)}, so the joined scores are not those of one method."
+            yield (
+                f"warning: The folds differ in {listed(fields)}, so the pooled scores do not describe a single method."
+            )
         if not self._partition.cases:
-            yield "The folds' patients are unknown here. Each was tested once if no dataset changed between the jobs."
+            yield (
+                "The folds' patient lists are not available. Each patient was tested once, provided that no dataset "
+                "changed between the jobs."
+            )
         yield LIMITS
 
     def _joined(self, site: str, parts: Mapping[str, SiteEvaluation]) -> Iterator[Score]:

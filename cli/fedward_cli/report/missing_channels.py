@@ -26,15 +26,15 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
             sentences.append(f"On the {split.term} patients, {scores}.")
     if not sentences and records and (scores := _scores(_last_means(records, names), channels)):
         sentences.append(f"On the validation cases, {scores}.")
-        sentences.append("These figures are of the last round's model, which need not be the delivered one.")
+        sentences.append("These scores are from the last checkpoint, which may differ from the final model.")
     if not sentences:
-        yield "This run has no scores without each channel, so the cost is not known."
+        yield "This run did not measure how much a missing channel lowers the Dice."
         return
     yield from sentences
     yield (
         "A patient who lacks a channel anyway has the same score without it, so a complete scan can lose more than "
-        "these figures show. A figure leaves out patients who have only that channel, and sites where too few have it. "
-        "It does not show new false alarms in healthy patients."
+        "these figures show. A figure leaves out patients who have only that channel, and sites where too few have "
+        "it. It does not show new false positives in healthy patients."
     )
 
 
@@ -55,4 +55,4 @@ def _scores(metrics: Mapping[str, float], channels: Sequence[str]) -> str:
     if "dice" not in metrics or not known:
         return ""
     without = ", ".join(f"{metrics[without_channel(name, channels)]:.3f} without {name}" for name in known)
-    return f"the Dice is {metrics['dice']:.3f} with the channels that each has, {without}"
+    return f"the Dice is {metrics['dice']:.3f} with all available channels, {without}"

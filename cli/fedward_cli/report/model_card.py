@@ -102,7 +102,7 @@ def _method_notes(out: Path) -> Iterator[str]:
     if chosen := regions_chosen_in(folder.model, plan):
         yield (
             f"The model keeps only the largest connected component of {', '.join(chosen)}, which improved the "
-            "validation Dice. It cannot find a second, separate piece."
+            "validation Dice. It therefore cannot segment a second, separate structure with that label."
         )
     else:
         yield (
@@ -117,7 +117,7 @@ def _aggregation_notes(plan: Plan) -> Iterator[str]:
         return
     rule = plan.aggregation
     if has_exact_head(plan):
-        yield "The linear head was fitted with L-BFGS, from one gradient of each site in each round."
+        yield "The linear head was fitted with L-BFGS, using one gradient per site and round."
     elif isinstance(rule, FedAvg):
         yield "The server used no momentum."
     if isinstance(rule, FedAvgM):

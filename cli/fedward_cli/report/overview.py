@@ -9,7 +9,7 @@ from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.scores.known_metrics import known_metric
 
-STEPS_ALONE = "Alone, each site took as many steps as it did here; more could narrow a gain."
+STEPS_ALONE = "Each site trained alone for the same number of steps; longer training could narrow the gap."
 
 
 def scale(score: Score, result: Result) -> str:
@@ -39,7 +39,7 @@ def footnote(split: SplitScores) -> str:
     Otherwise return an empty string.
     """
     if any(map(_may_be_chance, _gains_by_site(split).values())):
-        return "A difference may be chance if its 95% CI includes 0, or if it has none."
+        return "A difference may be due to chance if its 95% CI includes 0, or if it has no CI."
     return ""
 
 
@@ -66,7 +66,7 @@ def gain(split: SplitScores) -> str:
         return ""
     where = f" at {overall.site}" if overall.site else ""
     difference = f"{split.name(overall.metric, overall.label)} {wording.figure(overall)}"
-    return f"Against training alone{where}, the result is {split.verdict(overall)}: {difference}."
+    return f"Compared with training alone{where}, the federated result is {split.verdict(overall)}: {difference}."
 
 
 def _gains_by_site(split: SplitScores) -> dict[str, Score]:

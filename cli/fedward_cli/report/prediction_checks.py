@@ -36,15 +36,18 @@ def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> It
             else f"{DEFAULT_CONFIDENCE} for {result.label_name(region)} (not calibrated)"
             for region in result.regions
         ]
-        yield f"A prediction gets a note if it is empty, or if its confidence is below {show_names(shown)}."
+        yield f"A prediction is flagged for review if it is empty, or if its confidence is below {show_names(shown)}."
         yield from filter(None, map(_found_failures, board))
     if limits.distance is None:
-        yield "The limit for scans of another kind could not be calibrated, so such a scan may get no note."
+        yield "The out-of-distribution threshold could not be calibrated, so unusual scans may not be flagged."
     else:
-        yield "A scan gets a note if it is much further from the training scans than the validation scans are."
+        yield (
+            "A scan is flagged as out of distribution if it differs from the training scans much more than the "
+            "validation scans do."
+        )
     yield (
-        "For this, the model carries statistics of the sites' scans. "
-        "Someone who has both the model and a scan may be able to tell whether that scan was used for training."
+        "For these checks, the model stores statistics of the sites' scans. Someone who has both the model and a "
+        "scan may be able to tell whether that scan was used for training."
     )
 
 
@@ -65,14 +68,14 @@ def _found_failures(split: SplitScores) -> str:
     scores = [score for metric in DOUBTS if (score := split.get("", metric))]
     is_of_the_same_sites = all(len({split.get(site, metric) is None for metric in DOUBTS}) == 1 for site in split.sites)
     if len(scores) < len(DOUBTS) or not is_of_the_same_sites:
-        return f"The sites did not release how well these notes found the poor {split.term} results."
+        return f"The sites did not release how well these flags detected the poor {split.term} results."
     poor, doubted, both = (score.value for score in scores)
     results = f"the {scores[0].cases} {split.term} results" if scores[0].cases else f"the {split.term} results"
     sentences = [f"Of {results}, {100 * poor:.0f} % had a Dice below {POOR_DICE}."]
     if poor > 0:
-        sentences.append(f"Of these poor results, {100 * both / poor:.0f} % would get a note.")
+        sentences.append(f"Of these poor results, {100 * both / poor:.0f} % would be flagged.")
     if poor < 1:
-        sentences.append(f"Of the good results, {100 * max(0, doubted - both) / (1 - poor):.0f} % would get a note.")
+        sentences.append(f"Of the good results, {100 * max(0, doubted - both) / (1 - poor):.0f} % would be flagged.")
     if scores[0].patients and scores[0].patients != scores[0].cases:
-        sentences.append("In these shares, each patient counts once.")
+        sentences.append("These percentages weight all patients equally.")
     return " ".join(sentences)

@@ -92,8 +92,8 @@ class SplitScores:
             return ""
         unit = "site" if shown.statistic == "mean of sites" else "patient"
         return (
-            f"Progress and the choice of the model count each case once, which gives {self.name(*self.main)} "
-            f"{selected}; the {_value(shown)} here counts each {unit} once."
+            f"The learning curves and checkpoint selection average over cases, which gives {self.name(*self.main)} "
+            f"{selected}. The {_value(shown)} in this table averages over {unit}s."
         )
 
     def compared(self, site: str, metric: str, label: str = "") -> Score | None:
@@ -234,11 +234,11 @@ class SplitScores:
         if not missing:
             return ""
         if any(score.has_noise for score in self.overall):
-            reason = "with noise, only the test scores single labels, and only a few with enough patients"
+            reason = "with noise, only a few labels with enough patients are scored, and only on the test set"
             return f"no score for {', '.join(missing)}: {reason}" if len(self._result.regions) > 1 else ""
         if not scored:
             return Advice("no score for single labels", "raise evaluation.maxMetrics, unless minCases withholds them")
-        return f"no score for {', '.join(missing)}: in no {self.term} case, or in fewer than minCases"
+        return f"no score for {', '.join(missing)}: found in no {self.term} case, or in fewer than minCases"
 
     def labels_lacking(self) -> dict[str, list[str]]:
         """Return the labels that other sites have scored, for each site that has scored only some of them."""
@@ -339,36 +339,39 @@ def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
     ):
         yield _note(
             "DistancesMissing",
-            f"Cases at {listed(sparse)} have a Dice but no HD95. Unless the hospital withholds that score, only some "
-            "of their slices are drawn. Errors in the other slices are not counted, so the Dice can be too good.",
+            f"Cases at {listed(sparse)} have a Dice but no HD95. Either the hospital withholds that score, or only "
+            "some slices are annotated. Errors in unannotated slices are not counted, so the Dice may be optimistic.",
         )
     overall = [score for split in board for score in split.overall]
     if any(score.metric.endswith(OF_SITES) for score in overall):
         yield _note(
             "AucNotPooled",
             "A mean of the sites' AUCs is not the AUC of all cases, which can be much lower or higher.",
-            "To get that, let the program submit scores and labels.",
+            "For a pooled AUC, have the program submit scores and labels.",
         )
+    terms = {split.split: split.term for split in board}
     for score in overall:
         if score.metric == AUC and (error := round(score.binning_error or 0, 3)):
             yield _note(
                 "AucApproximate",
-                f"Sites release scores in groups, so the pooled AUC ({score.split}) can be off by about {error}.",
+                f"Sites release binned probabilities, so the pooled AUC ({terms[score.split]}) can be off by about "
+                f"{error}.",
             )
     sides = [side for split in board for matrix in split.matrices.values() for side in matrix.sides]
     if any(side.error_bound == UNBOUNDED for side in sides):
         yield _note(
             "CountsApproximate",
-            f"Figures with {wording.APPROXIMATELY} were estimated from groups of scores by an earlier release, which "
-            "stored no bound; errors of 0.14 occur with minCases 10.",
+            f"Values marked {wording.APPROXIMATELY} were estimated from binned probabilities by an earlier release, "
+            "which stored no bound; errors of 0.14 occur with minCases 10.",
             "Fetch a cluster's job again to get the bounds.",
         )
-    elif splits := dict.fromkeys(side.split for side in sides if side.error_bound):
+    elif splits := dict.fromkeys(terms[side.split] for side in sides if side.error_bound):
         yield _note(
             "CountsApproximate",
-            f"Figures with {wording.APPROXIMATELY} ({', '.join(splits)}) are estimated from groups of scores, because "
-            "the sites have not counted at the threshold. Their intervals leave out this error.",
-            "See tables/scores.csv for the bound of each.",
+            f"Values marked {wording.APPROXIMATELY} ({', '.join(splits)}) are estimated from binned probabilities, "
+            "because the sites did not count their predictions at the final threshold. The CIs do not include this "
+            "error.",
+            "See tables/scores.csv for the error bounds.",
         )
     if board and (lacking := board[0].labels_lacking()):
         labels = listed(sorted({board[0].label_name(label) for own in lacking.values() for label in own}))
@@ -394,7 +397,7 @@ def _note(code: str, message: str, remedy: str = "") -> Finding:
 def _incomplete_means(scores: list[Score]) -> Iterator[str]:
     if any(score.mean_without for score in scores):
         yield (
-            'A figure "without" a site has none of its patients. Either no case there has that label, or the '
+            'A score "without" a site excludes its patients. Either no case there has that label, or the '
             "site's policy withholds the score (minCases, maxMetrics), or its version does not compute it."
         )
     if any(score.statistic == "mean of sites" for score in scores):
@@ -411,12 +414,14 @@ def _checked_labels(result: Result) -> Iterator[str]:
         if (verdict := site.label_check) and verdict.reason not in WARNINGS:
             is_sound = verdict.reason == NO_FAULT and verdict.is_compared
             text = (
-                "No fault was found that many labels share. Single ones may be wrong." if is_sound else verdict.detail
+                "No systematic annotation error was found. Individual labels may still be wrong."
+                if is_sound
+                else verdict.detail
             )
             if is_sound and ONLY_A_SAMPLE in verdict.detail:
                 text += f" {ONLY_A_SAMPLE}"
             sites.setdefault(text, []).append(site.name)
-    yield from (f"Check of labels at {', '.join(names)}: {text}" for text, names in sites.items())
+    yield from (f"Label check at {', '.join(names)}: {text}" for text, names in sites.items())
 
 
 def unit_notes(board: list[SplitScores], result: Result) -> Iterator[str]:
@@ -432,7 +437,7 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
     yield from _checked_labels(result)
     yield from _incomplete_means([score for split in board for score in split.of_labels])
     if not board:
-        yield "No site reported a score of this model."
+        yield "No site reported a score for this model."
         return
     if result.decision_rule and result.decision_rule.lesion:
         yield wording.ASSUMES_MASKS
@@ -440,26 +445,29 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
     tested = {site for each in board if each.split == "external" for site in each.sites}
     held_out = tested & {site.name for site in result.sites if site.is_held_out_set}
     if result.rounds_planned and "test" not in splits and not held_out:
-        yield "There is no result on test patients of the training sites (data.testFraction)."
+        yield "There is no result on a held-out test set from the training sites (data.testFraction)."
     has_other_hospital = any(site.is_external and not site.is_held_out_set for site in result.sites)
     if result.rounds_planned and not ("external" in splits and has_other_hospital):
-        yield "There is no result from a site outside the training (evaluation.externalSites)."
+        yield "There is no external validation result from another hospital (evaluation.externalSites)."
     if any(score.has_noise for score in overall):
-        yield "Scores and their numbers of patients have noise, which the intervals include. Each patient counts once."
+        yield "Scores and patient counts include privacy noise, which the CIs account for. Each patient counts once."
     lacking = [split.term for split in board if not split.get("", ACCURACY)]
     if result.decision_rule and lacking and not any(score.has_noise for score in overall):
-        yield f"The accuracy ({', '.join(lacking)}) is unknown: sites have withheld it, or counted it by another rule."
+        yield f"The accuracy ({', '.join(lacking)}) is unknown: sites withheld it, or used a different decision rule."
     if any(score.low is None for score in overall):
         yield (
-            "A score has no interval if a site released only its mean, if it or one of its classes has fewer than "
-            "three patients, or if all of them have the same score."
+            "A score has no CI if a site released only its mean, if it or one of its classes has fewer than three "
+            "patients, or if all of them have the same score."
         )
     if any(score.low is not None for score in overall):
-        yield "Intervals describe new patients of the same sites. They cover neither other sites nor another seed."
+        yield (
+            "The 95% CIs apply to new patients from the same sites. They do not account for other sites, or for the "
+            "variation between training seeds."
+        )
     if any(score.low is not None and 0 < (score.patients or 0) < _FEW_PATIENTS for score in overall):
         yield (
-            f"Some scores rest on fewer than {_FEW_PATIENTS} {result.counted}s. So small a group may contain none of "
-            "the model's rare failures, and the interval is then too narrow."
+            f"Some scores are based on fewer than {_FEW_PATIENTS} {result.counted}s. Such a small sample can miss "
+            "rare failures, in which case the CI is too narrow."
         )
 
 
@@ -467,13 +475,14 @@ def _missing_clinical_scores(board: list[SplitScores], result: Result) -> Iterat
     tests = [split for split in board if split.split != "validation"]
     if result.regions and any(score.error_bound for score in result.scores):
         yield (
-            f"A figure with {wording.APPROXIMATELY} includes a rounded sum, because a site's exact sum would describe "
-            "fewer patients than its minCases. It has no confidence interval; tables/scores.csv has its largest error."
+            f"A value marked {wording.APPROXIMATELY} includes a rounded sum, because a site's exact sum would "
+            "describe fewer patients than its minCases. It has no CI; tables/scores.csv gives its error bound."
         )
     if result.regions and not all(split.get("", metric) for split in tests for metric in CLINICAL):
         yield (
-            "Some of sensitivity, precision, volume error and the counts of lesions are missing. They need fully drawn "
-            "masks and version 0.9 at the site. Noise, minCases or maxMetrics can keep them in the site's cases.csv."
+            "Sensitivity, precision, volume error or a lesion-wise score is missing. These need fully annotated "
+            "masks and version 0.9 or newer at the site. A site may also withhold them because of noise, minCases or "
+            "maxMetrics; they are then only in its own cases.csv."
         )
 
 

@@ -26,10 +26,10 @@ def site_classes(out: Path, board: Sequence[SplitScores] = ()) -> SiteClasses | 
     A cluster's job has only the scores, whose counts have passed each site's policy. Counts with noise get no table.
     """
     if table := class_table(read_data_check(out).classes):
-        return SiteClasses(table, "The training and validation cases; a dash stands for none, or for a single patient.")
+        return SiteClasses(table, "The table counts training and validation cases. A dash means at most one patient.")
     validation = next((each for each in board if each.split == "validation"), None)
     if validation and (table := scored_classes(validation)):
-        return SiteClasses(table, "The validation cases only; a dash stands for none, or for a withheld count.")
+        return SiteClasses(table, "The table counts validation cases only. A dash means none, or a withheld count.")
     return None
 
 

@@ -18,15 +18,17 @@ _NOT_KNOWN = "unknown"
 
 _OF_EVERY_STUDY = (
     "Intended use and users, and the clinical setting.",
-    "Each hospital's criteria for inclusion, the period, and whether the data were collected prospectively.",
-    "Patients who were excluded before the job or who opted out, with reasons; each hospital knows its own.",
+    "Each hospital's inclusion criteria, the study period, and whether the data were collected prospectively.",
+    "Patients who were excluded before the job or who opted out, with reasons. Only the hospitals have these records.",
     "Demographic and clinical characteristics of the patients in each split.",
     "Scanners, protocols and de-identification.",
-    "The reference standard: who labelled, how, blinded to what, and how well readers agree.",
-    "Why the number of patients suffices.",
-    "Other runs that were tried on these patients, and an analysis of the failures (each hospital's cases.csv).",
+    "The reference standard: annotators, annotation protocol, blinding and inter-reader agreement.",
+    "The justification of the sample size.",
+    "Other experiments on these patients, and a failure analysis (see each hospital's cases.csv).",
 )
-_OF_A_CLASSIFIER = "Whether the decision rule suits the costs of both errors, and the prevalence where it will be used."
+_OF_A_CLASSIFIER = (
+    "Whether the threshold suits the costs of false positives and false negatives, and the prevalence in clinical use."
+)
 _FORMALITIES = "Consent or its waiver, registration, protocol, funding, conflicts of interest, and the model's licence."
 
 
@@ -85,7 +87,7 @@ def study_section(result: Result, board: list[SplitScores], settings: Mapping[st
         introduction = "The researcher described the study to the hospitals as follows. Fedward cannot check this."
         statement = [(name, text or "not stated") for name, text in stated.items()]
     elif settings:
-        introduction = 'The job states no title, purpose, contact or ethics approval. They belong in its field "study".'
+        introduction = 'The job states no title, purpose, contact or ethics approval. Add them to its field "study".'
     else:
         introduction = "The study's title and purpose are unknown, because this folder lacks the plan."
     missing = [*_OF_EVERY_STUDY, *([_OF_A_CLASSIFIER] if result.roc else []), _FORMALITIES]
@@ -120,7 +122,7 @@ def _flow(result: Result, board: list[SplitScores]) -> Table:
     if len(rows) > 1:
         skipped = sum(site.skipped_cases for site in result.sites)
         rows.append([ALL_SITES, _unusable(skipped), *(_total(list(each.values())) for each in columns.values())])
-    return Table(["site", "left out as unusable", *columns], rows)
+    return Table(["site", "excluded as unusable", *columns], rows)
 
 
 def _unusable(cases: int) -> str:
@@ -205,11 +207,11 @@ def _total(groups: Sequence[_Group]) -> str:
 
 def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
     yield (
-        "The table has only what the hospitals released. A hospital withholds counts below the minimum in its "
-        "policy (minCases), so a few unusable cases may go unreported."
+        "A hospital withholds counts below the minimum in its policy (minCases), so a few unusable cases may go "
+        "unreported."
     )
     if left_out := [site.name for site in result.sites if is_left_out(site, result)]:
-        yield f"No update of {', '.join(left_out)} is in the model, so those training cases are not counted."
+        yield f"The model includes no update from {', '.join(left_out)}, so those training cases are not counted."
     if result.network and result.network.is_secure:
         yield "With secure aggregation, sites do not report their numbers of training cases."
         if not result.fetched and any(site.training_cases for site in result.sites):
@@ -217,7 +219,7 @@ def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
     if folds := [f"{site.validation_fold} at {site.name}" for site in result.sites if site.validation_fold is not None]:
         yield f"The validation cases are one fold of a cross-validation (validationFold): {', '.join(folds)}."
     if any(split.split != "validation" for split in board):
-        yield "Test cases are those with a score."
+        yield "Only test cases that have a score are counted."
     if result.rounds_planned and result.roc:
-        yield "The classes of the training cases are unknown."
-    yield "Exclusions before the job, and opt-outs, are unknown: they stay at each hospital."
+        yield "Sites do not report the class distribution of their training cases."
+    yield "Earlier exclusions and opt-outs are not shown, because only the hospitals have these records."

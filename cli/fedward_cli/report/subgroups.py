@@ -101,16 +101,16 @@ def _weakest(scores: Sequence[SubgroupScore], result: Result) -> str:
     worst = min(scores, key=lambda score: -score.value if _is_error(score) else score.value)
     start = f'The weakest subgroup with a score is "{_name(worst)}": {_described(worst, result)}.'
     if worst.high is None or not _peers(worst, scores):
-        return f"{start} The data do not allow a comparison with the other groups of its column."
+        return f"{start} The data do not allow a comparison with the other groups for that variable."
     if better := _clearly_better(worst, scores):
         side = "above" if _is_error(worst) else "below"
         return (
-            f"{start} Its interval lies {side} that of {' and of '.join(better)}. This is not corrected for the number "
-            "of comparisons, and the groups may also differ in hospital or disease."
+            f"{start} Its 95% CI lies {side} that of {' and of '.join(better)}. This is not corrected for multiple "
+            "comparisons, and the groups may also differ in hospital or disease."
         )
     return (
-        f"{start} Its interval overlaps those of the other groups of its column, so the difference may be chance. "
-        "That does not show that the model is equally good for them."
+        f"{start} Its 95% CI overlaps those of the other groups for that variable, so the difference may be due to "
+        "chance. This does not prove equal performance."
     )
 
 
@@ -124,8 +124,8 @@ def _worse_decisions(scores: Sequence[SubgroupScore], result: Result) -> Iterato
         if worse:
             lowest = min(worse, key=lambda score: score.value)
             yield (
-                f'The decision rule serves "{_name(lowest)}" worse, which an AUC need not show: '
-                f"{_described(lowest, result)}, with an interval below that of "
+                f'At its threshold, the model is worse for "{_name(lowest)}", which an AUC can hide: '
+                f"{_described(lowest, result)}, with a 95% CI below that of "
                 f"{' and of '.join(_clearly_better(lowest, scores))}."
             )
 
@@ -159,15 +159,15 @@ def _is_error(score: SubgroupScore) -> bool:
 
 
 def _notes(scores: Sequence[SubgroupScore], sites: int) -> Iterator[str]:
-    yield "A patient counts in a subgroup only if all of their cases have its value."
+    yield "A patient is included in a subgroup only if all of their cases belong to it."
     if any(score.statistic == "within sites" for score in scores):
         yield "A subgroup's AUC compares only cases of the same hospital, so it can differ from the pooled AUC."
     if any(score.has_noise for score in scores):
-        yield "The sites added noise, also to the numbers of patients. The intervals include it."
+        yield "The sites added noise to the scores and patient counts. The CIs account for it."
     if bound := max(score.error_bound or 0 for score in scores):
         yield (
-            f"Figures with {wording.APPROXIMATELY} are interpolated between the fixed thresholds of noisy counts. "
-            f"That adds an error of at most {wording.bound(bound)}, which the intervals leave out."
+            f"Values marked {wording.APPROXIMATELY} are interpolated between the fixed thresholds of noisy counts. "
+            f"That adds an error of at most {wording.bound(bound)}, which the CIs do not include."
         )
     if any(len(score.sites) < sites for score in scores):
         yield (

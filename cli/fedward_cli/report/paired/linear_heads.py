@@ -31,8 +31,8 @@ def notes_on_equal_fits(runs: Mapping[str, Path]) -> Iterator[str]:
         is_pair = len(plan.training_sites) > len(pooled.training_sites) == 1 and _has_same_loss(plan, pooled)
         if is_pair and _trained_on(runs[name], plan) == _trained_on(runs[other], pooled):
             yield (
-                f"The rows {name} and {other} are one fit: a linear head follows the gradient of all cases, wherever "
-                "they lie. Their agreement says nothing about fine-tuned networks."
+                f"The rows {name} and {other} are the same fit, because a linear head uses the exact gradient over "
+                "all sites' cases. Their agreement says nothing about fine-tuned networks."
             )
 
 

@@ -21,8 +21,8 @@ from fedward_protocol.plan import Fold, Plan
 from fedward_protocol.text import listed
 
 LIMITS = (
-    "Each patient is scored by the one model that neither trained nor validated on them. The intervals take these "
-    "models as fixed, so they can be too short for the method."
+    "Each patient is scored once, by the model that was neither trained nor validated on them. The CIs ignore the "
+    "variation from retraining, so they may be too narrow."
 )
 _READING = {"dataset", "format", "modalities", "regions", "patient_pattern", "targets", "lesion"}
 """The fields of `data` that decide which patients a job finds, and what it scores."""

@@ -16,7 +16,7 @@ from fedward_cli.report.paired.coverage import ByRun, Coverage
 from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
-from fedward_cli.report.wording import plural
+from fedward_cli.report.wording import plural, split_term
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.means import UNLIMITED
 from fedward_protocol.scores.known_metrics import known_metric, split_name
@@ -69,7 +69,7 @@ class PairedScores:
         metric: the score that is compared, which is the main one of the reference.
         warnings: why runs or cases are left out.
         scores: a score for each split and variant, followed by those of each site's own patients.
-        healthy: the false alarms of the splits and sites that lack `metric`, because nothing is drawn there.
+        healthy: the false positives of the splits and sites that lack `metric`, because nothing is drawn there.
         shown: both kinds of rows, for the tables that people read.
     """
 
@@ -145,13 +145,13 @@ class PairedScores:
         untested = [run for run in left_out if any(TEST_MISSING in each.detail for each in run.result.problems)]
         if untested:
             self.warnings.append(
-                f"These runs lack their test, and are left out: {listed(f'({run})' for run in untested)}. "
-                "Their reports name the sites, and say how to make the test up."
+                f"These runs lack their test, and are left out: {listed(f'({run})' for run in untested)}. Their "
+                "reports name the sites, and say how to run the missing test."
             )
         if unscored := [f"({run})" for run in left_out if run not in untested]:
             self.warnings.append(
-                f"These runs have no scores of single cases, and are left out: {listed(unscored)}. "
-                "A training program must return `fedward.per_case` or `fedward.classification` from its test."
+                f"These runs have no per-case scores, and are left out: {listed(unscored)}. A training program must "
+                "return `fedward.per_case` or `fedward.classification` from its test."
             )
         if not scored:
             return []
@@ -208,7 +208,7 @@ class PairedScores:
             remedy = "Add a run of this version" if is_built_in else "Look at those cases in a run's cases.csv"
             self.warnings.append(
                 f"All runs have a score of 0 in {plural(coverage.unclear, 'case')}, which counts as a miss but may be "
-                f"a false alarm. {remedy} to tell them apart."
+                f"a false positive. {remedy} to tell them apart."
             )
         return {FALSE_ALARMS: coverage.false_alarms, metric: coverage.values}
 
@@ -233,7 +233,9 @@ class PairedScores:
             if variant in main:
                 yield main[variant].model_copy(update={"secondary": secondary.get(variant)})
             elif not site:
-                self.warnings.append(f"{variant} has no finite {self.metric} on the {split} cases.")
+                self.warnings.append(
+                    f"{variant} has no finite {self.metric} on the {split_term(split, self.runs[0].result)} cases."
+                )
 
     def _rows(self, metric: str, keys: Sequence[CaseKey], split: Split, site: str) -> dict[str, ComparedScore]:
         """Return one metric on some cases, for each variant that has it."""
