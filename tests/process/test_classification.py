@@ -121,7 +121,7 @@ def test_report_and_card_say_which_class_is_positive_and_compare_with_training_a
     report = (study.out / "report.html").read_text()
 
     for text in (study.printed, report, (study.out / "model-card.md").read_text()):
-        assert "malignant is positive, benign negative" in text
+        assert "the positive class is malignant, and the negative class is benign" in text
     assert "Calibration curve of the external cases" in report
     assert {each.site for each in study.result.scores if each.statistic == "gain"} >= {"north", "south"}
 

@@ -49,12 +49,15 @@ def test_compare_and_report_score_each_patient_once(tmp_path, only):
         scores = out_of_fold_dice(tmp_path, folds).values()
         assert (len(scores), sum(map(len, scores))) == (20, 22)
         assert float(rows[name]["value"]) == pytest.approx(np.mean(list(map(np.mean, scores))))
+        second = out_of_fold_dice(tmp_path, folds[1:]).values()
+        assert float(rows[name]["fold_2"]) == pytest.approx(np.mean(list(map(np.mean, second))))
     first = next(iter(runs))
+    assert f"{first}, seed 0, fold 2" in {row["run"] for row in rows_of(tmp_path / "out/folds.csv")}
     dice = joined(runs[first])["dice"]
     compared = [float(rows[first][name]) for name in ("value", "value_low", "value_high")]
     assert [dice.value, dice.low, dice.high] == pytest.approx(compared)
     page = (tmp_path / "out/comparison.html").read_text()
-    assert [name for name in runs if f"joined folds: {name}" in page] == [first]
+    assert [name for name in runs if f"cross-validation scores: {name}" in page] == [first]
     assert "nothing left to run" in fedward(*command)
 
 

@@ -15,6 +15,7 @@ from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli import api
 from fedward_cli.records import read_result
+from fedward_cli.report.examples import read_examples
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("segmentation_server")]
 
@@ -82,7 +83,10 @@ def test_the_score_is_that_of_the_predicted_masks_of_all_cases(bundle, east, tmp
     )
     assert read_result(out).sites[0].unsuitable_scans == {"ChannelConstant": 1}
     assert read_result(out).problems == ()
-    assert "east, case 3" in (out / "report.html").read_text()
+    ranked = sorted(models.dice(mask, draw(number)[1]) for number, mask in enumerate(masks))
+    shown = [each.dice for each in read_examples(out)]
+    assert shown == pytest.approx([ranked[0], ranked[2], ranked[5]], abs=1e-4)
+    assert "east, case 3 (best of 6)" in (out / "report.html").read_text()
     assert "optimizer" not in (out / "model-card.md").read_text()
     assert not list(out.rglob("labels.html"))
 

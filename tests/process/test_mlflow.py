@@ -150,7 +150,7 @@ def test_the_uploaded_report_neither_has_scans_nor_says_so(out: Path, proxy: Fau
     logger(out, proxy).update(is_over=True)
 
     uploaded = logged(out, proxy).report()
-    for sign in ("image/jpeg", "shows slices", "contain patient data"):
+    for sign in ("image/jpeg", "patient images", "are patient data"):
         assert sign in local
         assert sign not in uploaded
 

@@ -103,4 +103,4 @@ def test_a_segmentation_gives_a_classifier_of_lesions_its_masks(tmp_path):
 
     with (tmp_path / "out/ratings/predictions.csv").open(encoding="utf-8-sig") as file:
         assert [row["predicted"] in ("benign", "malignant") for row in csv.DictReader(file)] == [True] * 4
-    assert "assume drawn masks" in (tmp_path / "out/cropped/report.html").read_text()
+    assert "assume ground-truth lesion masks" in (tmp_path / "out/cropped/report.html").read_text()

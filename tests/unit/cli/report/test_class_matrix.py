@@ -113,7 +113,7 @@ def test_matrix_and_kappa_are_those_of_all_cases(tmp_path, others):
         found = matrices_of(split, run.result)[0].kappa()
         assert (found.least, found.most, found.estimate.value) == pytest.approx([kappa] * 3)
     for text in ((tmp_path / name).read_text() for name in ("report.html", "model-card.md")):
-        assert "called 4" in text
+        assert "predicted 4" in text
         assert f"{kappa:.3f}" in text
 
 
@@ -280,4 +280,4 @@ def test_a_clusters_report_tabulates_the_classes_that_the_sites_have_released(tm
     study(tmp_path, min_cases=min_cases)
     section = (tmp_path / "model-card.md").read_text("utf-8").split("## Classes at each hospital")[1].split("##")[0]
     assert row in section
-    assert "The validation cases only" in (tmp_path / "report.html").read_text("utf-8")
+    assert "counts validation cases only" in (tmp_path / "report.html").read_text("utf-8")

@@ -264,7 +264,7 @@ def test_several_targets_are_scored_by_their_own_rules_or_not_at_all(tmp_path, a
     }
     assert {key: found[key] for key in wanted if key in found} == pytest.approx({} if are_sites_old else wanted)
     assert ("validation", "accuracy", "") not in found
-    assert "validation) is unknown: sites have withheld it, or counted it by another rule" in texts(tmp_path)[1]
+    assert "validation) is unknown: sites withheld it, or used a different decision rule" in texts(tmp_path)[1]
 
 
 @pytest.mark.parametrize(
@@ -315,7 +315,7 @@ def test_with_noise_every_figure_is_marked_and_an_interpolated_one_has_a_bound(t
     assert all(each.has_noise and each.low <= each.value <= each.high for each in scores)
     assert {each.metric for each in scores} == {"auc", "auc_within_sites", "sensitivity", "specificity"}
     assert {each.metric for each in scores if each.error_bound} == {"sensitivity", "specificity"}
-    assert "patients that are called malignant called benign malignant about" in texts(tmp_path)[1]
+    assert "(patients) predicted malignant predicted benign malignant about" in texts(tmp_path)[1]
 
 
 WRITE_IN_0_3 = """

@@ -165,7 +165,7 @@ def test_a_comparison_does_not_blame_the_program_for_a_missing_test(tmp_path):
     missing = Problem(reason="NotEvaluated", detail="the test leaves out east: no result arrived before the job ended")
     result = runs.result(problems=(missing,))
     (warning,) = PairedScores([Trained("federated", runs.write(tmp_path, result), result)], "federated").warnings
-    assert warning.endswith("to make the test up.")
+    assert warning.endswith("to run the missing test.")
 
 
 @pytest.mark.parametrize(("in_second_fold", "warns"), [(("north", "south"), False), (("north",), True)])

@@ -87,3 +87,15 @@ def test_no_label_that_some_fold_tests_is_proposed_for_correction(tmp_path, data
     write_file(findings_path(folder.trainer("north")), findings.model_dump_json())
 
     assert contradicted_cases(folder, "north") == expected
+
+
+def test_the_tables_count_the_cases_of_all_folds_and_list_each_folds_score(tmp_path):
+    drawn = [predictions(20, 20, 0), predictions(7, 7, 0.5)]
+    one_class = [(np.zeros(3, int), np.full(3, 0.2)), (np.ones(3, int), np.full(3, 0.7))]
+    tests = [{"north": classified(*a), "south": classified(*b)} for a, b in zip(drawn, one_class, strict=True)]
+    folds = RunComparison([job(tmp_path / str(at), at, each) for at, each in enumerate(tests, 1)]).folds
+
+    assert folds.classes().table.rows == [["negative", "27", "3"], ["positive", "27", "3"]]
+    values = {name: float(value.split()[0]) for name, value, _ in folds.table().rows}
+    assert values["AUC in fold 2"] == pytest.approx(roc_auc_score(*np.hstack([drawn[1], one_class[1]])), abs=0.01)
+    assert "AUC within sites and folds" in values

@@ -146,7 +146,7 @@ def test_the_legend_shows_the_delivered_round(count, tmp_path):
     result = runs.result(names, model=ModelRecord(round=2, digest="cd" * 32))
     scores = {name: runs.skill(index, 2, count) for index, name in enumerate(names)}
     best, worst = max(scores, key=scores.get), min(scores, key=scores.get)
-    legend = f"Round 2 (delivered): {best} {scores[best]:.2f} {worst} {scores[worst]:.2f}"
+    legend = f"Round 2 (final model): {best} {scores[best]:.2f} {worst} {scores[worst]:.2f}"
     text = Page(runs.write(tmp_path, result, runs.records(names))).text
     assert f"{legend} overall {np.mean(list(scores.values())):.2f}" in text
 
@@ -229,7 +229,7 @@ def test_arms_are_compared_on_the_hospitals_that_have_all_of_them():
     assert (mean.local, mean.central) == (pytest.approx(0.5), pytest.approx(0.75))
 
 
-@pytest.mark.parametrize(("selected", "expected"), [(3, "all three figures are optimistic"), (None, "favours it")])
+@pytest.mark.parametrize(("selected", "expected"), [(3, "all three scores are optimistic"), (None, "favours it")])
 def test_the_report_says_how_the_baselines_were_selected(tmp_path, selected, expected):
     run = BaselineRun(sites={"north": runs.metrics(0.5)}, round=selected)
     out = runs.write(tmp_path, runs.result())
@@ -260,7 +260,7 @@ def test_each_of_117_labels_has_its_score_or_a_reason(tmp_path):
     assert "organ_115 3 cases 0.800, without south – 0.800 –" in page
     assert "Dice of organ_0 0.600, mean of sites" in summary
     for text in (page, summary):
-        assert "no score for organ_116: in no validation case" in text
+        assert "no score for organ_116: found in no validation case" in text
         assert "fedward predict" in text
 
 
@@ -354,7 +354,7 @@ def test_only_a_model_of_several_channels_is_said_to_do_without_one(channels):
 
     text = " ".join(missing_channels(runs.result(network=network), [], []))
 
-    assert bool(text) == ("not known" in text) == (len(channels) > 1)
+    assert bool(text) == ("did not measure" in text) == (len(channels) > 1)
 
 
 def test_if_only_the_last_model_was_scored_without_a_channel_all_of_its_sites_count(tmp_path):
@@ -371,4 +371,4 @@ def test_the_model_card_counts_no_training_cases_of_a_site_without_an_accepted_u
     sites = tuple(SiteResult(name=name, training_cases=40, rounds=count) for name, count in rounds.items())
     write_report(runs.write(tmp_path, runs.result().model_copy(update={"sites": sites})))
     card = (tmp_path / "model-card.md").read_text()
-    assert ("| 80 cases" in card, "120 cases" in card, "No update of east" in card) == (True, False, True)
+    assert ("| 80 cases" in card, "120 cases" in card, "no update from east" in card) == (True, False, True)

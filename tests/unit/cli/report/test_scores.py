@@ -119,7 +119,7 @@ def test_only_unseen_patients_of_another_hospital_are_called_external(tmp_path, 
         assert term in text
         assert ("External" in text) == (term == "External")
         assert ("took no part in training" in text) == ("not found" in facts.values())
-    assert ("no result from a site outside" in card) == (term == "Held-out test")
+    assert ("no external validation result" in card) == (term == "Held-out test")
 
 
 def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):
@@ -374,7 +374,7 @@ def test_the_score_that_selected_the_model_is_named_where_the_table_differs(tmp_
     assert result.metrics == {"dice": pytest.approx((0.75 + 0.3) / 2)}
     summary, page, _ = texts(tmp_path)
     for text in (summary, page):
-        assert "count each case once, which gives Dice 0.660; the 0.500 here counts each patient once" in text
+        assert "over cases, which gives Dice 0.660. The 0.500 in this table averages over patients" in text
     (row, _) = csv.DictReader((tmp_path / "tables/rounds.csv").read_text().splitlines())
     assert float(row["overall"]) == pytest.approx(0.66)
 
@@ -398,9 +398,9 @@ def test_the_report_states_the_convention_by_which_absent_regions_were_scored(tm
     absent_regions_count = bool(score(result.regions, nothing, nothing, (1, 1, 1)))
 
     assert result.segmentation.is_brats == absent_regions_count == (regions is None or len(regions) == 3)
-    assert ("By the BraTS convention" in Page(tmp_path).text) == absent_regions_count
+    assert ("the BraTS convention" in Page(tmp_path).text) == absent_regions_count
     of_version_0_2 = runs.write(tmp_path / "old", runs.result(segmentation={"regions": result.regions}))
-    assert ("By the BraTS convention" in Page(of_version_0_2).text) == absent_regions_count
+    assert ("the BraTS convention" in Page(of_version_0_2).text) == absent_regions_count
 
 
 def test_text_stays_text_in_a_spreadsheet(tmp_path):

@@ -104,7 +104,7 @@ async def test_the_dice_of_a_subgroup_is_that_of_the_sites_cases(site, tmp_path,
         assert (score.patients, score.sites) == (len(dice), ("north", "south"))
     for text in texts(out)[1:]:
         assert 'The weakest subgroup with a score is "sex: male": Dice 0.500' in text
-        assert "Its interval lies below that of female" in text
+        assert "Its 95% CI lies below that of female" in text
     assert [row["subgroup"] for row in read_csv(out / "tables/subgroups.csv")] == ["female", "male"]
 
 
@@ -143,8 +143,8 @@ async def test_a_group_whose_positive_cases_the_threshold_misses_is_named_althou
     assert [each.value for each in result.scores if (each.metric, each.site) == ("sensitivity", "")] == [19 / 40]
     for text in texts(tmp_path / "out")[1:]:
         assert 'The weakest subgroup with a score is "sex: female": AUC 0.950' in text
-        assert 'serves "sex: male" worse, which an AUC need not show: sensitivity 0.000' in text
-        assert text.count("The decision rule serves") == 1
+        assert 'worse for "sex: male", which an AUC can hide: sensitivity 0.000' in text
+        assert text.count("the model is worse for") == 1
         assert "are interpolated" not in text
 
 
@@ -167,7 +167,7 @@ async def test_a_small_difference_is_not_called_one_and_missing_sites_are_named(
 
     assert {each.sites for each in result.subgroups} == {("north",)}
     for text in texts(tmp_path / "out")[1:]:
-        assert "the difference may be chance" in text
+        assert "the difference may be due to chance" in text
         assert "1 of 3" in text
         assert "Some figures leave out sites" in text
 

@@ -10,6 +10,7 @@ from PIL import Image
 from tests.unit.imaging.classification.factories import classifier_plan, mobilenet_plan, published_backbone
 from tests.unit.node.trainer import program_agent as agent
 
+from fedward.scores import CaseScores
 from fedward.weights import read_weights
 from fedward_cli import api
 from fedward_cli.folders.bundles import write_classifier_bundle
@@ -160,3 +161,21 @@ def test_the_examples_are_judged_at_the_models_threshold(trained, tmp_path):
     (false_positive,) = read_examples(tmp_path)
     assert false_positive.explained == "malignant"
     assert "is benign, but" in false_positive.note
+
+
+def test_stored_scores_rank_the_examples(trained, tmp_path):
+    from fedward_imaging.classification.examples import write_examples
+
+    plan, weights, *_ = trained
+    plan = plan.model_copy(update={"data": plan.data.model_copy(update={"validation_fraction": 0.5})})
+    write_marked(tmp_path / "data", range(200, 208))
+    (tmp_path / "examples").mkdir()
+    names = [path.name.partition(".")[0] for path in (tmp_path / "data").rglob("[np]2*")]
+    scores = CaseScores(
+        names, names, {}, probabilities=[[0.25]] * len(names), labels=[[0]] * len(names), classes=["malignant"]
+    )
+
+    write_examples(plan, weights, tmp_path / "data", tmp_path / "examples/north.npz", 1, scores=scores)
+
+    (worst,) = read_examples(tmp_path)
+    assert "is malignant, but the model predicts benign (75" in worst.note
