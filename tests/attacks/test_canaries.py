@@ -11,17 +11,16 @@ import numpy as np
 import pytest
 import torch
 from scipy import optimize, stats
+from tests.attacks.canaries import canary_window
 from tests.unit.imaging.classification.factories import classifier_plan
 from tests.unit.imaging.segmentation.factories import probe_plan
-from tests.unit.node.gateway.updates.test_masking import SAMPLES, SITES, Round
-from tests.unit.node.gateway.updates.test_shared_noise import SHARED, SIZE
+from tests.unit.node.gateway.updates.secure_rounds import SAMPLES, SHARED, SITES, SIZE, Round
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_imaging.classification import head
 from fedward_imaging.classification.private_fit import PrivateFit
-from fedward_imaging.segmentation.dinov2_probe import FILTERS, TOKEN_VALUES, DINOv2Probe, Features
+from fedward_imaging.segmentation.dinov2_probe import TOKEN_VALUES, DINOv2Probe
 from fedward_imaging.segmentation.probe_fit import ProbeFit
-from fedward_imaging.segmentation.probe_windows import Window
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol.plan import DifferentialPrivacy, Optimizer, SharedNoise, Training
@@ -81,14 +80,6 @@ def test_the_private_head_keeps_its_epsilon(fault):
         total += tensors[head.MEAN] / math.sqrt(COORDINATES) + tensors[head.WEIGHT][0] / plan.training.optimizer.lr
 
     check_audit(total, claimed, fault)
-
-
-def canary_window(coordinate):
-    """Return a picture of one pixel, all of it a lesion, whose tokens are far longer than real ones."""
-    tokens = torch.zeros(TOKEN_VALUES, 1, 1)
-    tokens[coordinate] = 100
-    features = Features(tokens, torch.zeros(FILTERS, 1, 1))
-    return Window(lambda: (features, torch.ones(1, 1, 1, dtype=torch.uint8)), weight=7)
 
 
 @FAULTS

@@ -13,8 +13,8 @@ from hack.federation.operators import FEDERATION, make_secret, read_secret
 from hack.kube.waiting import wait_until
 from tests.cluster.hub_pages import OPERATING, type_commands
 from tests.cluster.invitations import Invitation
-from tests.cluster.test_revocation import aggregator as aggregator  # the fixture
-from tests.cluster.test_revocation import spec as spec  # its job
+from tests.cluster.running_aggregator import aggregator as aggregator  # the fixture
+from tests.cluster.running_aggregator import spec as spec  # its job
 
 from fedward_operator import naming
 from fedward_protocol.pki import Authority, Credentials, ca_fingerprint

@@ -1,12 +1,11 @@
 """A job with model.auto, from the hospital's opt-in to its trainer."""
 
 import json
-from itertools import zip_longest
 
 import pytest
-from hack.federation.operators import GROUP, POLICY, container, names, set_status, the_pod
+from hack.federation.operators import GROUP, POLICY, names
 from hack.kube.waiting import wait_until
-from tests.cluster.test_inspections import policy_of, status_of
+from tests.cluster.inspections import end_inspection, policy_of, status_of
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator.conditions import find
@@ -14,19 +13,6 @@ from fedward_protocol.datasets.inspection import Inspection, Report
 from fedward_protocol.datasets.statistics import Statistics
 
 pytestmark = pytest.mark.cluster
-
-
-def end_inspection(federation, north, report):
-    pod = wait_until(
-        "an inspection with statistics",
-        lambda: the_pod(federation.hospital, north, "inspection"),
-        is_it=lambda pod: len(pod["spec"]["containers"]) > 1,
-    )
-    statuses = [
-        container(pod, terminated={"exitCode": 0, "message": part})[0] | {"name": each["name"]}
-        for each, part in zip_longest(pod["spec"]["containers"], report.parts(), fillvalue="")
-    ]
-    set_status(federation.hospital, pod, phase="Succeeded", containerStatuses=statuses)
 
 
 def test_an_automatic_job_starts_when_the_statistics_arrive_and_keeps_its_plan(federation):

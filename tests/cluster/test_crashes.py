@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from hack.federation.commands import fedward, run_kubectl
 from hack.federation.operators import end_pod, make, the_pod
-from tests.cluster.test_revocation import aggregator as aggregator  # the fixture
+from tests.cluster.running_aggregator import aggregator as aggregator  # the fixture
 from tests.process.toy_federation import CRASH, CRASHING, PROJECT
 
 from fedward_protocol.rpc import SUPPORTED

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import json
 import re
 from pathlib import Path
@@ -10,6 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 from hack.federation.commands import run_kubectl
+from tests.cluster.manifests import SITE_JOB, changed
 
 from fedward_operator.api.job import FederatedJobSpec
 
@@ -35,21 +35,6 @@ def apply(with_crds, namespace):
         return run_kubectl(with_crds[0], "apply", "-f", "-", manifest=json.dumps(document))
 
     return apply
-
-
-def changed(document, changes):
-    """Return the document with fields set, by their path, or removed where the value is None."""
-    document = copy.deepcopy(document)
-    for path, value in changes.items():
-        *parents, last = path.split(".")
-        inner = document
-        for key in parents:
-            inner = inner[int(key)] if key.isdigit() else inner.setdefault(key, {})
-        if value is None:
-            del inner[last]
-        else:
-            inner[last] = value
-    return document
 
 
 def test_every_document_of_the_example_is_accepted_and_stored_unchanged(apply, kubectl, namespace):
@@ -167,23 +152,6 @@ def set_status(kubectl, kind, name, namespace, **status):
     where = ("-n", namespace, "--subresource=status", "--type=merge")
     done = kubectl("patch", kind, name, *where, "-p", json.dumps({"status": status}))
     assert done.returncode == 0, done.stderr
-
-
-SITE_JOB = {
-    "apiVersion": "fedward.io/v1alpha1",
-    "kind": "SiteJob",
-    "metadata": {"name": "brain-tumour-00000000"},
-    "spec": {
-        "job": {"namespace": "research", "name": "brain-tumour", "uid": "00000000-0000"},
-        "site": "north",
-        "federation": "example.org",
-        "attempt": 2,
-        "aggregator": {"address": "hub.example.org:443", "serverName": "brain-tumour.research.example.org"},
-        "plan": "{}",
-        "planDigest": "a" * 64,
-        "dataset": "brats",
-    },
-}
 
 
 def test_a_site_job_can_be_suspended_or_restarted_but_not_changed(apply):

@@ -9,7 +9,7 @@ from hack.federation.operators import GROUP, POLICY, end_pod, grant, jobs, make,
 from hack.kube.control_plane import free_ports
 from hack.kube.waiting import wait_until
 from tests import tutorials
-from tests.cluster.test_site_policy import APPROVER
+from tests.cluster.manifests import APPROVER
 
 from fedward_node.gateway.audit_log.audit import read_records
 from fedward_node.trainer.main import EXIT_NEEDS_APPROVAL

@@ -10,9 +10,9 @@ from hack.federation.commands import fedward
 from hack.federation.operators import GROUP, end_pod, install_crds, jobs, make, make_volume, names, site_jobs, the_pod
 from hack.kube.waiting import wait_until
 from tests.cluster.hospital import NAMESPACE, new_hospital, write_cohort
+from tests.cluster.inspections import end_inspection
 from tests.cluster.invitations import Invitation
-from tests.cluster.test_automatic_job import end_inspection
-from tests.cluster.test_isolation import allow_dns, policies
+from tests.cluster.network_policies import allow_dns, policies
 from tests.tutorials import add_values, commands, text, yaml_blocks
 from tests.unit.operator.made_up_statistics import statistics
 
@@ -271,7 +271,7 @@ def test_a_completed_jobs_model_is_sent_again(north, liver):
 def test_a_kept_model_is_fetched_from_the_gateway_and_predicts(north):
     from safetensors.torch import save
     from tests.unit.cli import trained_models
-    from tests.unit.cli.models.test_models import keep, liver_plan
+    from tests.unit.cli.models.stored_models import keep, liver_plan
 
     from fedward_imaging.segmentation.networks import build_network
 

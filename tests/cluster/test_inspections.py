@@ -9,6 +9,7 @@ import pytest
 from hack.federation.commands import run_kubectl
 from hack.federation.operators import GROUP, POLICY, container, end_pod, jobs, make_volume, names, set_status, the_pod
 from hack.kube.waiting import wait_until
+from tests.cluster.inspections import policy_of, status_of
 
 pytestmark = pytest.mark.cluster
 
@@ -31,17 +32,8 @@ def inspections(federation, north):
     return names(federation.hospital, path)
 
 
-def policy_of(federation, north):
-    return federation.hospital.request("GET", f"{GROUP}/namespaces/{north}/sitepolicies/{north}")
-
-
 def is_observed(policy):
     return policy["status"]["observedGeneration"] == policy["metadata"]["generation"]
-
-
-def status_of(federation, north, name):
-    datasets = policy_of(federation, north).get("status", {}).get("datasets", [])
-    return next((each for each in datasets if each["name"] == name), {})
 
 
 def inspector_of(federation, north, name):

@@ -6,25 +6,17 @@ import re
 
 import pytest
 from hack.federation.commands import fedward
-from hack.federation.operators import GROUP, POLICY, make, names, the_pod
+from hack.federation.operators import GROUP, POLICY, names, the_pod
 from hack.kube.waiting import wait_until
+from tests.cluster.network_policies import allow_dns, policies
 
 from fedward_operator import conditions
 
 pytestmark = pytest.mark.cluster
 
-DNS = {"podSelector": {}, "egress": [{"ports": [{"protocol": "UDP", "port": 53}]}]}
 OTHER_PODS = {
     "matchExpressions": [{"key": "fedward.io/component", "operator": "NotIn", "values": ["trainer", "inspection"]}]
 }
-
-
-def policies(site):
-    return f"/apis/networking.k8s.io/v1/namespaces/{site}/networkpolicies"
-
-
-def allow_dns(federation, site, **changes):
-    make(federation.hospital, policies(site), {"metadata": {"name": "allow-dns"}, "spec": DNS | changes})
 
 
 def all_jobs(federation, site):

@@ -6,6 +6,7 @@ import pytest
 from hack.federation.commands import fedward, run_kubectl
 from hack.federation.operators import GROUP, POLICY, end_pod, grant, jobs, site_jobs, the_pod
 from hack.kube.waiting import wait_until
+from tests.cluster.manifests import APPROVER
 
 from fedward_operator import naming
 from fedward_operator.diagnosis import diagnose
@@ -24,13 +25,6 @@ def test_the_researcher_sees_the_reason_of_a_rejection_and_nothing_else_of_the_p
     assert not jobs(federation.hospital, north)
     status = str(federation.get("brain")["status"])
     assert not [word for word in ("hidden", "internal.hospital", "scans") if word in status]
-
-
-APPROVER = {
-    "kind": "Role",
-    "metadata": {"name": "approver"},
-    "rules": [{"apiGroups": ["fedward.io"], "resources": ["sitejobs"], "verbs": ["get", "list", "patch"]}],
-}
 
 
 def test_people_approve_a_job_in_their_own_name_only(federation):

@@ -13,7 +13,7 @@ from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import PATIENCE_S, wait_until
 from tests import releases
-from tests.cluster.test_custom_resources import SITE_JOB, changed
+from tests.cluster.manifests import SITE_JOB, changed
 
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_operator.api.job import FederatedJobSpec

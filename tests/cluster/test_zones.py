@@ -12,8 +12,7 @@ from hack.kube.build import MISSING, binaries
 from hack.kube.nodes import GPU
 from hack.kube.waiting import wait_until
 from hack.kube.zones import add_disk, add_node, claims_of, remove_nodes, zonal_cluster
-from tests.cluster.test_automatic_job import end_inspection
-from tests.cluster.test_inspections import policy_of
+from tests.cluster.inspections import end_inspection, policy_of
 from tests.documented import documented_job, documented_policy
 from tests.unit.operator.made_up_statistics import statistics
 

@@ -9,11 +9,12 @@ from functools import partial, reduce
 
 import pytest
 import yaml
-from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
+from hack.federation.installation import RESEARCH, ROOT, ended, pods
 from hack.federation.prometheus import Prometheus
 from hack.kube.waiting import wait_until
 from sklearn.metrics import roc_auc_score
 from tests.e2e import lesion_pictures, liver_scans
+from tests.e2e.hospitals import audit_records, bound_volume, kubectl, offering, short_training
 from tests.unit.imaging.classification.factories import (
     PRIVATE_PATIENTS,
     PRIVATE_SPEC,
@@ -157,15 +158,6 @@ def check_that_west_is_named(federation, status):
     assert [(each["metric"]["site"], each["metric"]["reason"]) for each in alerts] == [("west", "MasksMirrored")]
 
 
-def short_training(hospitals, dataset):
-    return {
-        "sites": {"names": [site.name for site in hospitals]},
-        "data": {"dataset": dataset},
-        "rounds": {"count": 1},
-        "training": {"localSteps": 40, "batchSize": 4},
-    }
-
-
 def import_dicom(site):
     """Run the example's Job as it is, apart from the image's registry."""
     documents = list(yaml.safe_load_all(IMPORT.read_text()))
@@ -213,25 +205,6 @@ def resend(federation, site):
     status = federation.wait_for_end(f"automatic-for-{site.name}")
     assert ended(status) == "Completed", status
     return status["model"]["sha256"]
-
-
-def kubectl(site, *arguments, manifest=None):
-    return site.cluster.kubectl(*arguments, "-n", site.namespace, manifest=manifest)
-
-
-def offering(site, *more):
-    """Return Helm's option for a site's usual datasets and these."""
-    return "--set-json", f"policy.datasets={json.dumps([*policy(site)['datasets'], *more])}"
-
-
-def bound_volume(site, claim):
-    wait_until(f"{claim} is bound", lambda: kubectl(site, "get", "pvc", claim, "-o", "jsonpath={.spec.volumeName}"))
-    return volume(site.cluster, site.namespace, claim)
-
-
-def audit_records(site):
-    files = volume(site.cluster, site.namespace, "fedward-gateway-audit").glob("*.jsonl")
-    return [json.loads(line) for file in sorted(files) for line in file.read_text().splitlines()]
 
 
 def received_digests(site):

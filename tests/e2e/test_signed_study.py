@@ -9,7 +9,7 @@ from hack.federation.installation import RESEARCH, ended, pods, volume
 from hack.kube.waiting import wait_until
 from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
-from tests.process.test_signed_study import ANY_PATIENT, LEAVING, files_naming, training_patients
+from tests.process.patient_traces import ANY_PATIENT, LEAVING, files_naming, training_patients
 
 from fedward_cli.records import read_result
 from fedward_node.gateway.audit_log.audit import read_records

@@ -16,7 +16,7 @@ import yaml
 from hack.federation.installation import RESEARCH, ROOT, ended, pods
 from hack.kube.waiting import wait_until
 from tests.e2e import liver_scans
-from tests.e2e.test_chosen_settings import audit_records, bound_volume, kubectl, offering, short_training
+from tests.e2e.hospitals import audit_records, bound_volume, kubectl, offering, short_training
 
 from fedward_operator import naming
 

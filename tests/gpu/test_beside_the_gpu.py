@@ -1,13 +1,13 @@
 """Loading, scoring and saving beside a real GPU: `make gpu`."""
 
 import pytest
-from tests.unit.imaging.segmentation import test_beside_the_device as on_a_cpu
+from tests.unit.imaging.segmentation.device_checks import MARKS, DeviceChecks
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network, two_organs, write_dataset
 
-pytestmark = [pytest.mark.gpu, *on_a_cpu.pytestmark]
+pytestmark = [pytest.mark.gpu, *MARKS]
 
 
-class TestBesideTheGpu(on_a_cpu.TestBesideTheDevice):
+class TestBesideTheGpu(DeviceChecks):
     def test_labels_are_checked_as_on_a_cpu(self, device, tmp_path):
         from fedward_imaging.segmentation.cases import load_cases
         from fedward_imaging.segmentation.label_check.masks import check_masks

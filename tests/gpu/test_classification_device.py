@@ -4,9 +4,9 @@ import copy
 
 import numpy as np
 import pytest
-from tests.gpu.test_segmentation_device import in_single_precision
+from tests.gpu.plans import in_single_precision
 from tests.unit.imaging.classification.factories import classifier_plan, published_backbone
-from tests.unit.imaging.classification.test_networks import a_task, fine_tuning_plan, volumes_with_a_finding
+from tests.unit.imaging.classification.fine_tuning import a_task, fine_tuning_plan, volumes_with_a_finding
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch]
 

@@ -5,13 +5,13 @@ import math
 import numpy as np
 import pytest
 from safetensors.numpy import load_file
-from tests.gpu.test_segmentation_device import EVERY_CHANGE
+from tests.gpu.plans import EVERY_CHANGE
 from tests.unit.cli import trained_models as models
 from tests.unit.imaging.classification.factories import classifier_plan, published_backbone, write_pictures
-from tests.unit.imaging.classification.test_networks import a_task, fine_tuning_plan, volumes_with_a_finding
-from tests.unit.imaging.devices.test_overflows import Site, classification, segmentation
-from tests.unit.imaging.segmentation.test_fitted_windows import body_in_air, slice_plan
-from tests.unit.imaging.segmentation.test_probe import train as train_probe
+from tests.unit.imaging.classification.fine_tuning import a_task, fine_tuning_plan, volumes_with_a_finding
+from tests.unit.imaging.devices.overflowing_sites import Site, classification, segmentation
+from tests.unit.imaging.segmentation.body_scans import body_in_air, slice_plan
+from tests.unit.imaging.segmentation.trained_probes import train as train_probe
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import a_plan
 

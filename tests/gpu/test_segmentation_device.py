@@ -5,21 +5,12 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from tests.gpu.plans import EVERY_CHANGE, in_single_precision, with_network
 from tests.unit.cli import trained_models as models
-from tests.unit.node.trainer import brats_folders as folders
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch]
 
-EVERY_CHANGE = {"probability": 1, "rotation": 30, "scaling": 0.2, "gamma": 0.3, "noise": 0.1}
 SLICES = models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "SGD"})
-
-
-def with_network(name, plan):
-    return folders.a_plan(model={"network": {"name": name}}, data=plan.data, training=plan.training)
-
-
-def in_single_precision(plan):
-    return plan.model_copy(update={"training": plan.training.model_copy(update={"amp": False, "cpu_amp": False})})
 
 
 def work(network, plan, cases, folder):

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from tests.gpu.test_segmentation_device import EVERY_CHANGE, with_network
+from tests.gpu.plans import EVERY_CHANGE, with_network
 from tests.unit.cli import trained_models as models
 from tests.unit.imaging.classification.factories import DIAGNOSIS, SHAPE, classifier_plan
-from tests.unit.imaging.classification.test_networks import volumes_with_a_finding
+from tests.unit.imaging.classification.fine_tuning import volumes_with_a_finding
 from tests.unit.node.trainer import brats_folders as folders
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch]

@@ -15,8 +15,8 @@ from tests.monitoring.exporters import Hospital, Hub, Job
 from tests.monitoring.grafana import Dashboard
 from tests.monitoring.prometheus import CHARTS, PROMETHEUS, Prometheus, metrics_page
 from tests.unit.operator.site.conftest import VOLUME, stored
-from tests.unit.operator.site.test_reconciler import SEEN, status_of
-from tests.unit.server.metrics.test_site_metrics import release
+from tests.unit.operator.site.observed_jobs import SEEN, status_of
+from tests.unit.server.metrics.simulated_job import release
 
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_operator import naming

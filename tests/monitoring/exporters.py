@@ -10,7 +10,7 @@ from threading import Event
 from types import SimpleNamespace
 
 from tests.unit.operator.hub import factories
-from tests.unit.operator.hub.test_reconciler import Api
+from tests.unit.operator.hub.simulated_hub import Api
 from tests.unit.operator.site.conftest import policy, resource, site_job, stored
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 

@@ -9,9 +9,9 @@ import pytest
 from hack.kube.waiting import wait_until
 from scipy.optimize import brentq
 from scipy.stats import norm
+from tests.monitoring.alert_rules import RULES
 from tests.monitoring.grafana import Dashboard
 from tests.monitoring.prometheus import needs_prometheus
-from tests.monitoring.test_rules import RULES
 
 pytestmark = [pytest.mark.process, needs_prometheus]
 

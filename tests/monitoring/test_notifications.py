@@ -11,11 +11,11 @@ from hack.federation import helm
 from hack.kube.waiting import wait_until
 from prometheus_client import generate_latest
 from tests import tutorials
+from tests.monitoring.alert_rules import FOLDER
 from tests.monitoring.alertmanager import ALERTMANAGER, alertmanager, mail_sink
 from tests.monitoring.exporters import Hospital, Hub
 from tests.monitoring.prometheus import PROMETHEUS, Prometheus, metrics_page, needs_prometheus
-from tests.monitoring.test_rules import FOLDER
-from tests.unit.operator.site.test_reconciler import JOB, SEEN, status_of
+from tests.unit.operator.site.observed_jobs import JOB, SEEN, status_of
 
 from fedward_operator.site.admission import Pending
 

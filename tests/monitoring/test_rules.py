@@ -5,21 +5,12 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
-import yaml
+from tests.monitoring.alert_rules import FOLDER, RULES
 from tests.monitoring.prometheus import CHARTS
 
-FOLDER = Path(__file__).parent
 DOCS = CHARTS.parent / "docs/reference"
-RULES = [
-    rule
-    for path in sorted(CHARTS.glob("*/rules/*.yaml"))
-    for group in yaml.safe_load(path.read_text())["groups"]
-    for rule in group["rules"]
-    if "alert" in rule
-]
 
 
 @pytest.mark.heavy

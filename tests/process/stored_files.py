@@ -3,7 +3,7 @@
 from fnmatch import fnmatch
 from pathlib import Path
 
-from tests.process.test_signed_study import files_naming
+from tests.process.patient_traces import files_naming
 
 MANUAL = Path(__file__).parents[2] / "docs/how-to/approving.md"
 PATTERNS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from tests.process.test_training_programs import SMALL, round_of, started
+from tests.process.started_programs import SMALL, round_of, started
 from tests.process.toy_federation import CRASH, CRASHING, JOB, PROJECT, SAVING, SITE
 
 from fedward_cli.jobs.loading import load_job

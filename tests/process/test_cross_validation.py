@@ -8,7 +8,7 @@ from PIL import Image
 from safetensors.numpy import load_file
 from sklearn.metrics import roc_auc_score
 from tests.process.in_process import fedward
-from tests.process.test_compare import BRIGHTNESS, PROGRAM, cases_of, rows_of, write_hospital
+from tests.process.threshold_study import BRIGHTNESS, PROGRAM, cases_of, rows_of, write_hospital
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
 from fedward_cli import api

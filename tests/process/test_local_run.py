@@ -15,7 +15,7 @@ import pytest
 from hack.kube.waiting import wait_until
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM, documents, federate
-from tests.unit.cli.local.test_supervisor import is_alive
+from tests.unit.cli.local.processes import is_alive
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.loading import load_job

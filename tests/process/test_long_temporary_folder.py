@@ -5,7 +5,7 @@ import sys
 import tempfile
 
 import pytest
-from tests.process.test_training_programs import SMALL
+from tests.process.started_programs import SMALL
 from tests.process.toy_federation import federate
 
 from fedward_cli.local.processes import SHARED_FORKSERVERS

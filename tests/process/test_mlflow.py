@@ -20,7 +20,7 @@ from mlflow.utils.rest_utils import verify_rest_response
 from tests.process.mlflow_proxy import FaultyProxy
 from tests.process.toy_federation import documents, federate
 from tests.unit.cli import runs
-from tests.unit.cli.report.test_report import add_example
+from tests.unit.cli.report.pages import add_example
 from tests.unit.cli.tracked import SITES, write_rounds
 
 from fedward_cli.folders.run import Folder

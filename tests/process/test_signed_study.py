@@ -1,56 +1,31 @@
 """One run whose data change: a patient opts out in round 2, and patients are added before it is continued."""
 
 import csv
-import gzip
-import re
 import shutil
 import subprocess
 import sys
 from collections import Counter
-from contextlib import suppress
-from pathlib import Path
 
 import numpy as np
 import pytest
 from hack.kube.waiting import wait_until
 from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
+from tests.process.patient_traces import ANY_PATIENT, LEAVING, files_naming, training_patients
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.account import account_of
 from fedward_cli.records import read_result
 from fedward_cli.study.leaving import what_leaves
 from fedward_node.gateway.audit_log.audit import read_records
-from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.process
 
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
 RUN = (*FEDWARD, "run", cohort_program.__file__, "--site=north=north", "--test-fraction=0.2", "--out=out")
-ANY_PATIENT = r"patient-\d"
 STAYS_OR_NAMES_THE_JOB = {"token", "job", "job_uid", "attempt", "dataset", "plan", "aggregator", "round", "model"}
 CHOSEN_BY_THE_GATEWAY = {"split", "nbytes", "nbytes_in", "filters", "meaningful", "terms"}
-
-
-def training_patients(count):
-    everyone = {f"patient-{number}" for number in range(count)}
-    others = everyone - validation_patients(everyone, everyone, 0.2, 0)
-    training = others - reserve_for_test(others, everyone, round(0.2 * count), 0)
-    return {int(name.removeprefix("patient-")) for name in training}
-
-
-LEAVING = min(training_patients(20))
-
-
-def files_naming(root, pattern):
-    found = []
-    for path in filter(Path.is_file, root.rglob("*")):
-        with suppress(FileNotFoundError):  # a running gateway has removed a temporary file
-            content = gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
-            if re.search(pattern.encode(), content):
-                found.append(path)
-    return found
 
 
 def fedward(root, *arguments, code=0):

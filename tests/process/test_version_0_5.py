@@ -2,13 +2,13 @@
 
 import shutil
 
-import numpy as np
 import pytest
 from tests import releases
 from tests.kept import kept_folder
 from tests.process.in_process import fedward
+from tests.process.scan_profiles import JOB, profile_values
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.prediction.test_prediction_checks import UNFAMILIAR, save, write_new_scans
+from tests.unit.cli.prediction.new_scans import UNFAMILIAR, save, write_new_scans
 from tests.unit.imaging.classification.factories import draw
 from tests.unit.imaging.segmentation.factories import published
 
@@ -18,29 +18,8 @@ from fedward_cli.report.label_check import write_page
 from fedward_node.gateway.audit_log.audit import read_records, verify
 from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.pretrained import MOBILENET_V3
-from fedward_protocol.tensors import read_tensors
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended, pytest.mark.thorough]
-
-JOB = """
-apiVersion: fedward.io/v1alpha1
-kind: FederatedJob
-metadata: {name: lesions}
-spec:
-  sites: {names: [north]}
-  model: {network: {name: UNet, args: {channels: [8, 8], strides: [2], num_res_units: 1}}}
-  data: {dataset: data, modalities: [image], regions: {lesion: [lesion]}}
-  training: {patch: [64, 48], localSteps: 15, optimizer: {lr: 0.02}, predictionChecks: true}
-  evaluation: {every: 2}
-  rounds: {count: 2}
----
-apiVersion: fedward.io/v1alpha1
-kind: SitePolicy
-metadata: {name: north}
-spec:
-  datasets: [{name: data, volume: {hostPath: {path: data}}}]
-  keepModels: 1
-"""
 
 
 @pytest.fixture(scope="module")
@@ -65,10 +44,6 @@ def root(kept):
     kept.once(releases.run_command, "0.5.0", "run", root / "job.yaml", "--out", root / "out")
     fedward("models", "get", "lesions", "--from", root / "out/run/gateways/north", "--out", root / "kept")
     return root
-
-
-def profile_values(weights):
-    return np.count_nonzero(read_tensors(weights)["scan_profile"])
 
 
 @pytest.mark.parametrize("source", ["out", "out/bundle", "kept"])

@@ -5,12 +5,12 @@ import shutil
 import pytest
 from tests import releases
 from tests.process.in_process import fedward
-from tests.process.test_version_0_5 import JOB, profile_values
+from tests.process.scan_profiles import JOB, profile_values
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.prediction.test_prediction_checks import UNFAMILIAR, save, write_new_scans
+from tests.unit.cli.prediction.new_scans import UNFAMILIAR, save, write_new_scans
 from tests.unit.imaging.classification.factories import draw
 from tests.unit.imaging.segmentation.factories import published
-from tests.unit.node.gateway.integrity.test_restoring import Pod
+from tests.unit.node.gateway.integrity.pods import Pod
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import read_result

@@ -5,7 +5,7 @@ import shutil
 import pytest
 from tests import releases
 from tests.process.in_process import fedward
-from tests.process.test_compare import BRIGHTNESS, PROGRAM, cases_of, rows_of, write_hospital
+from tests.process.threshold_study import BRIGHTNESS, PROGRAM, cases_of, rows_of, write_hospital
 
 from fedward_cli.records import read_result
 

@@ -8,11 +8,11 @@ import pytest
 import yaml
 from PIL import Image
 from tests.process.in_process import fedward
+from tests.process.patient_traces import files_naming
 from tests.process.stored_files import undocumented_in_run
-from tests.process.test_signed_study import files_naming
 from tests.unit.imaging.classification.factories import published_backbone
 from tests.unit.node.factories import Audit
-from tests.unit.protocol.test_job_token import job_token
+from tests.unit.protocol.job_tokens import job_token
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import read_folder

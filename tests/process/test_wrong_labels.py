@@ -11,9 +11,9 @@ import pytest
 from PIL import Image
 from tests.e2e import lesion_pictures
 from tests.process.in_process import fedward
+from tests.process.patient_traces import files_naming
 from tests.process.stored_files import undocumented_in_run
-from tests.process.test_signed_study import files_naming
-from tests.unit.cli.report.test_findings import assert_same_findings
+from tests.unit.cli.report.shown_findings import assert_same_findings
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.loading import load_job

@@ -1,9 +1,9 @@
 """What the plan of a job that starts from an earlier model records, warns of and refuses."""
 
 import pytest
-from tests.unit.autoconfig.classification.test_classification import hospital
+from tests.unit.autoconfig.classification.factories import hospital
+from tests.unit.autoconfig.earlier_models import PICTURES, TARGETS, planned, trained
 from tests.unit.autoconfig.factories import job_spec, site
-from tests.unit.autoconfig.test_inheritance import PICTURES, TARGETS, planned, trained
 
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.job import FederatedJob

@@ -1,44 +1,20 @@
 """What a job takes from the model that it starts from."""
 
 import pytest
-from tests.unit.autoconfig.classification.test_classification import hospital
-from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, site
+from tests.unit.autoconfig.classification.factories import hospital
+from tests.unit.autoconfig.earlier_models import PICTURES, SCORES, TARGETS, VOLUMES, planned, trained
+from tests.unit.autoconfig.factories import channel, plan_for, site
 
 from fedward_autoconfig.inheritance import EarlierModel
-from fedward_operator.api.job import FederatedJob
-from fedward_operator.hub.cautions import cautions
-from fedward_operator.hub.planning import UnresolvableError, capabilities_of, configured, resolve
-from fedward_protocol.datasets.statistics import LabelStatistics
+from fedward_operator.hub.planning import UnresolvableError
 
-SCORES = {"count": 0}
 EXPLICIT = {"auto": None, "network": {}}
-TARGETS = {"targets": [{"name": "diagnosis"}]}
-ONE_PIECE = LabelStatistics(name="liver", value=1, cases=50, one_piece=True)
 
-VOLUMES = site((90, 90, 60), labels=(ONE_PIECE, "tumour"), channels=("ct",))
 OTHER_VOLUMES = site((200, 200, 20), (0.7, 0.7, 5), channels=(channel("ct", lower=-90, upper=600),))
 SLICES = site((128, 20, 128), (1, 5, 1))
 OTHER_SLICES = site((256, 256, 20), (0.5, 0.5, 4))
-PICTURES = site((300, 200), channels=("image",))
 OTHER_PICTURES = site((200, 400), channels=("red", "green", "blue"))
 COLOUR_HOSPITAL = hospital(channels=("red", "green", "blue"))
-
-
-def planned(statistics, earlier=None, model=None, versions=(), **given):
-    """Return the plan of a job at one site, and its warnings."""
-    model = (model or {}) | ({"initial": {"job": "earlier"}} if earlier else {})
-    spec = job_spec([statistics], model=model, **given)
-    spec["model"] = {field: value for field, value in spec["model"].items() if value is not None}
-    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
-    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
-    written = FederatedJob.model_validate(document)
-    job, _ = configured(written, named([statistics]), has_gpu=False, versions=versions, earlier=earlier)
-    plan = resolve(job, {"north": {}}, None, "example.org", "e" * 64 if "initial" in model else None)
-    return plan, cautions(spec, plan, earlier, capabilities=capabilities_of(written.spec, versions))
-
-
-def trained(statistics, thresholds=None, **given):
-    return EarlierModel(planned(statistics, **given)[0], thresholds)
 
 
 def test_a_model_of_brain_tumours_keeps_its_regions_whether_they_are_nested_or_not():

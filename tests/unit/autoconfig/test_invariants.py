@@ -7,9 +7,9 @@ from functools import cached_property
 from itertools import pairwise, product
 
 import pytest
-from tests.unit.autoconfig.classification.test_classification import hospital
+from tests.unit.autoconfig.classification.factories import hospital
 from tests.unit.autoconfig.factories import job_spec, named, site
-from tests.unit.autoconfig.segmentation.test_slices import lesion
+from tests.unit.autoconfig.segmentation.factories import lesion
 
 from fedward_autoconfig.duration import site_work
 from fedward_autoconfig.spec.draft import Draft

@@ -1,10 +1,9 @@
 """A large study spends its time on training, and one of the usual size keeps its plan."""
 
-import math
-
 import pytest
-from tests.unit.autoconfig.classification import test_classification as classification
+from tests.unit.autoconfig.classification import factories as classification
 from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+from tests.unit.autoconfig.study_sizes import BRAINS, steps
 
 from fedward_autoconfig import configure
 from fedward_autoconfig.spec.capabilities import Capabilities
@@ -12,19 +11,10 @@ from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_protocol.datasets.validation_sample import sample_size
 
-FETS = (511, 382, 47, 35, 35, 34, 33, 30, 22, 15, 14, 13, 12, 11, 9, 8, 8, 7, 6, 6, 5, 4, 4)
-BRAINS = [site((140, 171, 137), cases=count, labels=("a", "b", "c")) for count in FETS]
-
 
 def bodies(cases=300, labels=117):
     names = [f"organ{number}_left" for number in range(labels)]
     return [site((240, 230, 233), (1.5,) * 3, cases, names, ("ct",))] * 4
-
-
-def steps(plan, sites):
-    training = plan.training
-    epochs = (math.ceil(0.8 * each.cases / training.batch_size) for each in sites)
-    return plan.rounds.count * sum(training.local_steps or training.local_epochs * each for each in epochs)
 
 
 # The seconds of a step, of validating a case and of checking its labels were measured on one CPU core.

@@ -1,9 +1,9 @@
 """How the steps of a round are divided among sites of different sizes."""
 
 import pytest
-from tests.unit.autoconfig.classification import test_classification as classification
+from tests.unit.autoconfig.classification import factories as classification
 from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
-from tests.unit.autoconfig.test_large_studies import BRAINS, steps
+from tests.unit.autoconfig.study_sizes import BRAINS, hospital, steps
 
 from fedward_autoconfig import configure
 from fedward_operator.hub.cautions import cautions
@@ -57,12 +57,6 @@ def test_sites_with_too_many_cases_for_epochs_get_the_rounds_of_equal_sites(size
 def test_a_deadline_that_would_leave_out_the_largest_site_gets_a_warning(deadline, quorum, is_warned):
     plan = plan_for(*BRAINS, rounds={"deadline": deadline, "quorum": quorum})
     assert any("rounds.deadline" in each for each in cautions(job_spec(BRAINS), plan, None, BRAINS)) == is_warned
-
-
-def hospital(cases, **counts):
-    classes = [{"name": name, "cases": count} for name, count in counts.items()]
-    targets = [{"name": "Diagnosis", "classes": classes}]
-    return site((300, 200), cases=cases, labels=(), channels=(classification.PICTURE,), targets=targets)
 
 
 # An epoch has 10 steps at this site, and 2 at one with 40 cases.

@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
+from tests.unit.imaging.mri_scans import mri_plan, spoilt, tissue
 from tests.unit.imaging.survey.sites import describe, save
-from tests.unit.imaging.test_robust_scaling import mri_plan, spoilt, tissue
 
 from fedward_imaging.damage.faults import Fault
 from fedward_imaging.damage.missing_slices import FieldOfView

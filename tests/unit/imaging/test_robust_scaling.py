@@ -2,27 +2,11 @@
 
 import numpy as np
 import pytest
+from tests.unit.imaging.mri_scans import mri_plan, spoilt, tissue
 from tests.unit.node.trainer import brats_folders as folders
 
 from fedward_imaging.damage.extreme_values import repair_channel
 from fedward_imaging.damage.faults import faults_of
-
-
-def tissue(shape=(48, 44, 20)):
-    return np.random.default_rng(0).uniform(20, 200, shape).astype(np.float32)
-
-
-def spoilt(place, value, scan=None):
-    scan = tissue() if scan is None else scan.copy()
-    scan[place] = value
-    return scan
-
-
-def mri_plan(axes=3, **training):
-    return folders.a_plan(
-        data={"dataset": "organs", "modalities": ["T1"], "regions": {"lesion": ["lesion"]}},
-        training={"patch": [16] * axes, "normalization": [{"method": "zscore"}]} | training,
-    )
 
 
 @pytest.mark.parametrize(

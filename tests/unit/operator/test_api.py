@@ -4,25 +4,13 @@ import re
 
 import pytest
 from pydantic import TypeAdapter, ValidationError
+from tests.unit.operator.schemas import fields, schema_of
 
 from fedward_operator.api.common import Duration, Quorum, parse_duration, show_duration
-from fedward_operator.api.crds import KINDS, definition
+from fedward_operator.api.crds import KINDS
 from fedward_operator.api.job import HAS_CREDENTIALS, MlflowTracking, RoundsSpec, quorum_of
 
 BOUNDS = {"string": ("maxLength", "pattern", "enum"), "array": ("maxItems",), "object": ("maxProperties",)}
-
-
-def fields(schema, path=""):
-    yield path, schema
-    for name, each in schema.get("properties", {}).items():
-        yield from fields(each, f"{path}.{name}")
-    for inner in ("items", "additionalProperties"):
-        if isinstance(schema.get(inner), dict):
-            yield from fields(schema[inner], f"{path}[]")
-
-
-def schema_of(kind):
-    return definition(kind)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)

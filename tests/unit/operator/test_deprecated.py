@@ -7,8 +7,8 @@ import pytest
 import yaml
 from pydantic import ValidationError
 from tests import releases
+from tests.unit.operator.schemas import fields, schema_of
 from tests.unit.operator.site.conftest import VOLUME, policy
-from tests.unit.operator.test_api import fields, schema_of
 
 from fedward_cli.jobs.loading import load_job
 from fedward_operator.api import deprecated

@@ -1,7 +1,7 @@
 """Planning and admission of jobs with a test split, external sites or training alone."""
 
 import pytest
-from tests.unit.operator.hub.test_planning import FEDERATION, job
+from tests.unit.operator.hub.planned_jobs import FEDERATION, job
 
 from fedward_operator.api.policy import Privacy
 from fedward_operator.hub.planning import UnresolvableError, resolve

@@ -5,7 +5,7 @@ from typing import get_args
 import pytest
 from pydantic import BaseModel
 from tests.unit.operator.site.conftest import resource
-from tests.unit.operator.site.test_terms import offering
+from tests.unit.operator.site.policies import offering
 
 from fedward_operator.api.policy import DatasetPrivacy, Privacy
 from fedward_operator.site.terms import describe_rules, enforced_policy

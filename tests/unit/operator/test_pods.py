@@ -3,8 +3,9 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.unit.operator.pod_statuses import EVICTION, condition, terminated, view
 
-from fedward_operator.pods import diagnose, explain_refusal, view_job, view_pod
+from fedward_operator.pods import diagnose, explain_refusal, view_job
 
 BACK_OFF = 'Back-off pulling image "registry.example/trainer:2": ErrImagePull: not found'
 NO_GPU = (
@@ -30,19 +31,8 @@ POD_SECURITY = (
 )
 
 
-def view(name="glioma-aggregator-1-x7k2p", *, minute=0, deleting=False, phase="Pending", **status):
-    metadata = {"name": name, "creationTimestamp": f"2026-03-01T12:{minute:02}:00Z"}
-    if deleting:
-        metadata["deletionTimestamp"] = "2026-03-01T13:00:00Z"
-    return view_pod({"metadata": metadata, "status": {"phase": phase, **status}})
-
-
 def waiting(reason, message=""):
     return {"state": {"waiting": {"reason": reason, "message": message}}}
-
-
-def terminated(code, reason="Error", message=""):
-    return {"state": {"terminated": {"exitCode": code, "reason": reason, "message": message}}}
 
 
 RUNNING = {"state": {"running": {}}}
@@ -50,10 +40,6 @@ RUNNING = {"state": {"running": {}}}
 
 def status(*containers, phase="Pending", init=None, **more):
     return {"phase": phase, "containerStatuses": containers, "initContainerStatuses": [init] if init else None, **more}
-
-
-def condition(kind, status, reason="", message=""):
-    return {"type": kind, "status": status, "reason": reason, "message": message}
 
 
 def unschedulable(message):
@@ -69,7 +55,6 @@ def failed(name="failed", minute=0, code=1, reason="Error"):
 
 
 TRACEBACK = "Traceback (most recent call last):\n...\nValueError: 3 channels wanted, 4 found\n"
-EVICTION = condition("DisruptionTarget", "True", "EvictionByEvictionAPI", "Eviction API: evicting")
 LOST = {"phase": "Running", "reason": "NodeLost", "message": "Node n1 is unresponsive"}
 PROBLEMS = {
     "an image that does not exist": (status(waiting("ImagePullBackOff", BACK_OFF)), "ImagePullFailed", BACK_OFF),

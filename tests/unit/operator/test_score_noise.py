@@ -1,10 +1,10 @@
 """Which jobs have noisy scores, and which sites admit them."""
 
 import pytest
-from tests.unit.autoconfig.classification.test_classification import hospital
-from tests.unit.autoconfig.classification.test_classification import plan_for as classifier_for
+from tests.unit.autoconfig.classification.factories import hospital
+from tests.unit.autoconfig.classification.factories import plan_for as classifier_for
 from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
-from tests.unit.operator.test_shared_noise import shared_plan
+from tests.unit.operator.hub.planned_jobs import shared_plan
 
 from fedward_autoconfig import configure
 from fedward_operator.api.policy import Privacy

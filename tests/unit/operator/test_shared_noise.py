@@ -1,29 +1,16 @@
 """Which jobs may share their noise, and what is left of ε if the other sites collude."""
 
 import pytest
-from tests.unit.operator.hub.test_planning import FEDERATION, job
+from tests.unit.operator.hub.planned_jobs import shared_plan
 
 from fedward_operator.api.policy import Privacy
-from fedward_operator.hub.planning import UnresolvableError, resolve
+from fedward_operator.hub.planning import UnresolvableError
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.privacy.shared_noise import epsilon_alone
 from fedward_protocol.privacy.site_noise import site_noise
 from fedward_protocol.privacy.utility import learning_warning, noise_to_signal
 
-SITES = {name: {} for name in ("central", "east", "north", "south", "west")}
 CLIP = {"name": "normClip", "maxNorm": 1}
-
-
-def shared_plan(colluding=1, noise=None, training=None, **changes):
-    private = (noise or {"targetEpsilon": 3}) | ({"sharedNoise": {"colludingSites": colluding}} if colluding else {})
-    spec = {
-        "model": {"task": "classification", "network": {"name": "DINOv2", "pretrained": "facebook/dinov2-small"}},
-        "data": {"dataset": "scans", "targets": [{"name": "diagnosis", "classes": ["benign", "malignant"]}]},
-        "training": {"differentialPrivacy": private, "optimizer": {"lr": 1}, "patch": [224, 224]} | (training or {}),
-        "aggregation": {"secure": True},
-        "rounds": {"count": 64, "quorum": "100%"},
-    }
-    return resolve(job(list(SITES), **spec | changes), SITES, None, FEDERATION)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from tests.unit.operator.test_pods import condition, view
+from tests.unit.operator.pod_statuses import condition, view
 
 from fedward_operator.pods import with_events
 from fedward_operator.site.mirror import status_for_hub

@@ -13,7 +13,7 @@ from packaging.utils import canonicalize_name
 from tests.releases import FEDWARD, ROOT
 from tests.unit.cli import runs
 from tests.unit.cli.scans import write_site
-from tests.unit.project.test_requirements import locked
+from tests.unit.project.locks import locked
 
 pytestmark = pytest.mark.heavy
 

@@ -13,9 +13,9 @@ import pytest
 import yaml
 from hack.federation import helm
 from tests import releases
+from tests.unit.imaging.datasets.case_records import entries
 from tests.unit.imaging.datasets.sites import split_of
-from tests.unit.imaging.datasets.test_record import entries
-from tests.unit.protocol.test_job_token import KEY, NOW, job_token
+from tests.unit.protocol.job_tokens import KEY, NOW, job_token
 
 from fedward_cli.data.copies import changed_sources, check_copies, sources_of
 from fedward_cli.errors import InputError

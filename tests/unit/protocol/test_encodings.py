@@ -9,30 +9,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from tests import releases
 from tests.properties import SHARED_FIXTURES
+from tests.unit.protocol.encoded_updates import FIRST_RELEASE, normal, pack
 
-from fedward_protocol.encodings.updates import check_finite, largest_update_nbytes, open_update, write_update
-from fedward_protocol.files import digest_file
+from fedward_protocol.encodings.updates import check_finite, largest_update_nbytes, open_update
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import TensorFile, write_tensors
 
 same_folder = settings(max_examples=60, suppress_health_check=SHARED_FIXTURES)
-
-
-def normal(size, share=1.0, seed=0):
-    drawn = np.random.default_rng(seed)
-    return np.where(drawn.random(size) < share, drawn.standard_normal(size, np.float32), np.float32(0))
-
-
-def pack(folder, tensors, encoding="fp32"):
-    """Return the opened update, its length, and the model's layout."""
-    write_tensors(folder / "plain", tensors)
-    plain = TensorFile(folder / "plain")
-    (folder / "packed").unlink(missing_ok=True)
-    with (folder / "packed").open("wb") as file:
-        written = write_update(file, plain, plain.layout, encoding, packs=True)
-    assert written == digest_file(folder / "packed")
-    assert written.nbytes <= largest_update_nbytes(plain.layout, encoding)
-    return open_update(folder / "packed", plain.layout, encoding), written.nbytes, plain.layout
 
 
 @pytest.mark.heavy
@@ -105,17 +87,6 @@ def test_an_update_of_another_model_is_refused(tmp_path):
     with pytest.raises(RefusedError) as caught:
         open_update(tmp_path / "packed", other, "fp32")
     assert caught.value.reason is Reason.WRONG_SHAPE
-
-
-FIRST_RELEASE = """
-from pathlib import Path
-from fedward_protocol.tensors.file import TensorFile
-from fedward_protocol.tensors.update import UpdateFile, encode_update
-plain = TensorFile.open(Path("plain"))
-for encoding in ("bf16", "int8", "sparse"):
-    encode_update(Path(encoding), plain, plain.layout, encoding)
-    UpdateFile.open(Path(encoding), plain.layout).read("w", 1000, 9000).tofile(encoding + ".read")
-"""
 
 
 def test_updates_of_the_first_release_are_read_as_it_read_them(tmp_path):

@@ -17,8 +17,8 @@ import pytest
 import safetensors.numpy
 import zstandard
 from tests import releases
-from tests.unit.protocol.test_encodings import FIRST_RELEASE, normal, pack
-from tests.unit.protocol.test_job_token import KEY, NOW, job_token, signed
+from tests.unit.protocol.encoded_updates import FIRST_RELEASE, normal, pack
+from tests.unit.protocol.job_tokens import KEY, NOW, job_token, signed
 
 from fedward_protocol.encodings.updates import check_finite, open_update
 from fedward_protocol.job_token import read, sign, verify

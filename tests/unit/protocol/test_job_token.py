@@ -1,51 +1,24 @@
 """Job tokens are valid only if signed by the site's operator, for this site, within their lifetime."""
 
-import base64
 import json
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import ValidationError
+from tests.unit.protocol.job_tokens import KEY, NOW, job_token, signed
 
-from fedward_protocol.job_token import MAX_ENVELOPE, Budget, JobToken, TokenSubject, read, sign, verify
-from fedward_protocol.plan import Exclude, GaussianNoise, JobIdentity, Percentile
+from fedward_protocol.job_token import MAX_ENVELOPE, TokenSubject, read, sign, verify
+from fedward_protocol.plan import Exclude, GaussianNoise
 from fedward_protocol.reasons import Reason, RefusedError
-
-NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
-KEY = Ed25519PrivateKey.from_private_bytes(b"\x01" * 32)
-
-
-def job_token(**changes):
-    fields = {
-        "token_id": "token-1",
-        "federation": "fed.example",
-        "job": JobIdentity(name="brain-tumour", namespace="research", uid="0b1c2d3e"),
-        "attempt": 1,
-        "site": "north",
-        "dataset": "brats",
-        "plan_digest": "ab" * 32,
-        "aggregator": "hub.example:443",
-        "aggregator_name": "brain-tumour.research.fed.example",
-        "required_filters": (Percentile(name="percentile", keep=0.3), Exclude(name="exclude", tensors=("*.norm.*",))),
-        "budget": Budget(epsilon=10.0, delta=1e-5),
-        "not_before": NOW - timedelta(hours=1),
-        "expires": NOW + timedelta(hours=1),
-    }
-    return JobToken(**{**fields, **changes})
 
 
 def refusal(envelope, now=NOW, site="north"):
     with pytest.raises(RefusedError) as caught:
         verify(envelope, KEY.public_key(), now, site)
     return caught.value.reason
-
-
-def signed(text, key=KEY, purpose=b"fedward job token 1\n"):
-    signature = base64.b64encode(key.sign(purpose + text.encode())).decode()
-    return json.dumps({"token": text, "signature": signature}).encode()
 
 
 def test_a_signed_token_is_read_back_unchanged_and_signing_is_deterministic():

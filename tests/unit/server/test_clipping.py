@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from tests.unit.autoconfig.factories import plan_for, site
 from tests.unit.server.aggregator_bench import PLAN, update, update_arrived
-from tests.unit.server.test_screening import sent
+from tests.unit.server.screened_rounds import sent
 
 from fedward_node.gateway.updates.filters import filter_update
 from fedward_protocol.encodings.updates import open_update, write_update

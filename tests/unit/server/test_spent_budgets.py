@@ -1,7 +1,7 @@
 """A job whose sites have spent their privacy budgets delivers what it has trained."""
 
 import pytest
-from tests.unit.server.test_replaying_a_job import SITES, dice, plan_with, run_of
+from tests.unit.server.journaled_runs import SITES, dice, plan_with, run_of
 
 from fedward_protocol.plan import FedAvg
 from fedward_protocol.reasons import Reason

@@ -5,7 +5,8 @@ import sys
 
 import pytest
 from tests import releases
-from tests.unit.autoconfig.factories import channel, job_spec, named, site
+from tests.unit.autoconfig.classification.factories import MOBILENET, hospital, plan_for
+from tests.unit.autoconfig.factories import named, site
 from tests.unit.operator.site.conftest import policy
 
 from fedward_autoconfig.spec.capabilities import Capabilities
@@ -14,29 +15,14 @@ from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.request import Request
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
-from fedward_operator.api.job import FederatedJob, Resources
+from fedward_operator.api.job import Resources
 from fedward_operator.hub.cautions import cautions
-from fedward_operator.hub.planning import UnresolvableError, configured, resolve
+from fedward_operator.hub.planning import UnresolvableError
 from fedward_operator.hub.statistics import SharedData
 from fedward_protocol.classifier import architecture_of, scored_classes
 from fedward_protocol.plan import Target
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.pretrained import MOBILENET_V3
-
-PICTURE = channel("image", lower=0, upper=240)
-
-
-def hospital(*classes, shape=(300, 200), channels=(PICTURE,), **changes):
-    counts = [{"name": name, "cases": 10} for name in classes or ("benign", "malignant")]
-    return site(shape, labels=(), channels=channels, targets=[{"name": "Diagnosis", "classes": counts}], **changes)
-
-
-def plan_for(*sites, has_gpu=False, data=None, **given):
-    spec = job_spec(sites, data={"targets": [{"name": "diagnosis"}]} | (data or {}), **given)
-    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
-    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
-    job, _ = configured(FederatedJob.model_validate(document), named(sites), has_gpu=has_gpu)
-    return resolve(job, {name: {} for name in named(sites)}, None, "example.org")
 
 
 @pytest.mark.parametrize(
@@ -155,9 +141,6 @@ def test_a_gpu_fine_tunes_unless_the_job_is_private():
     assert not tuned.model.may_change("backbone.vit.blocks.1.norm1.weight")
     assert sends_profiles(tuned)
     assert architecture_of(plan_for(hospital(), has_gpu=True, training=private).model).is_frozen
-
-
-MOBILENET = {"network": {"name": "MobileNetV3"}}
 
 
 def test_the_name_of_the_mobilenet_is_enough_to_fine_tune_it():

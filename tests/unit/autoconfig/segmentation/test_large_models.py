@@ -2,7 +2,7 @@
 
 import pytest
 from tests.unit.autoconfig.factories import plan_for, site
-from tests.unit.autoconfig.test_large_studies import steps
+from tests.unit.autoconfig.study_sizes import steps
 
 from fedward_autoconfig.segmentation.topology import Topology
 from fedward_protocol.label_check.schedule import complete_round

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
-from tests.unit.autoconfig.segmentation.test_slices import lesion
+from tests.unit.autoconfig.segmentation.factories import lesion
 
 from fedward_autoconfig import ConfigurationError, configure
 from fedward_autoconfig.segmentation.rules import segmentation_cautions

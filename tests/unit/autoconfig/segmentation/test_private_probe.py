@@ -2,7 +2,7 @@
 
 import pytest
 from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
-from tests.unit.autoconfig.segmentation.test_slices import PICTURES, THICK, quick
+from tests.unit.autoconfig.segmentation.factories import PICTURES, THICK, quick
 
 from fedward_autoconfig import configure
 from fedward_autoconfig.spec.capabilities import Capabilities

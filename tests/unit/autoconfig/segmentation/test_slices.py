@@ -7,25 +7,14 @@ import numpy as np
 import pytest
 from tests import releases
 from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+from tests.unit.autoconfig.segmentation.factories import PICTURES, THICK, lesion, quick
 
 from fedward_autoconfig import ConfigurationError, configure
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import configured, resolve
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
-from fedward_protocol.datasets.statistics import LabelStatistics
 
-
-def lesion(name="lesion", value=1, **changes):
-    return LabelStatistics(**{"name": name, "value": value, "cases": 40, "one_piece": True, "thickness": 40} | changes)
-
-
-THICK = site((256, 256, 24), (0.9, 0.9, 5), labels=[lesion()])
-PICTURES = site((600, 400), labels=[lesion(thickness=90)])
 RADIOGRAPHS = site((600, 400), (0.5, 0.5), labels=[lesion()])
-
-
-def quick(*sites, **given):
-    return plan_for(*sites, effort="quick", **given)
 
 
 def test_only_a_pretrained_mobilenet_gets_muon_and_with_it_fewer_steps():

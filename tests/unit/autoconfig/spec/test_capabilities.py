@@ -5,9 +5,9 @@ from importlib.metadata import version
 from pathlib import Path
 
 import pytest
-from tests.unit.autoconfig.classification.test_classification import hospital
+from tests.unit.autoconfig.classification.factories import hospital
+from tests.unit.autoconfig.earlier_models import PICTURES, SCORES, TARGETS, VOLUMES, planned, trained
 from tests.unit.autoconfig.factories import job_spec, named
-from tests.unit.autoconfig.test_inheritance import PICTURES, SCORES, TARGETS, VOLUMES, planned, trained
 
 import fedward_autoconfig
 from fedward_autoconfig import configure

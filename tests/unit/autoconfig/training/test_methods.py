@@ -3,7 +3,7 @@
 from fnmatch import fnmatchcase
 
 import pytest
-from tests.unit.autoconfig.classification import test_classification as classification
+from tests.unit.autoconfig.classification import factories as classification
 from tests.unit.autoconfig.factories import plan_for, site
 
 from fedward_autoconfig import ConfigurationError

@@ -7,20 +7,13 @@ from pathlib import Path
 import pytest
 import yaml
 from tests.unit.cli import runs
+from tests.unit.cli.invoking import fedward
 from typer.testing import CliRunner
 
-from fedward_cli.main import app, main
+from fedward_cli.main import app
 from fedward_node.gateway.audit_log.audit import AuditLog
 
 EXAMPLES = Path(__file__).parents[4] / "examples"
-
-
-def fedward(monkeypatch, *arguments):
-    """Run the command in this process; return its exit code."""
-    monkeypatch.setattr(sys, "argv", ["fedward", *map(str, arguments)])
-    with pytest.raises(SystemExit) as ended:
-        main()
-    return ended.value.code
 
 
 def test_help_imports_nothing_slow_and_lists_every_command():

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from PIL import Image
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.planning.test_automatic import start
+from tests.unit.cli.planning.begun_runs import start
 from tests.unit.imaging.survey import sites
 from tests.unit.node.trainer import program_agent as agent
 

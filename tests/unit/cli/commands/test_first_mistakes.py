@@ -7,7 +7,7 @@ import sys
 import numpy as np
 import pytest
 from PIL import Image
-from tests.unit.cli.commands.test_command_line import fedward
+from tests.unit.cli.invoking import fedward
 from typer.testing import CliRunner
 
 from fedward_cli.main import app

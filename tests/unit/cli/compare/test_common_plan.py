@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from tests.unit.cli import runs
-from tests.unit.cli.compare.test_comparison_design import plan_of, write_site
+from tests.unit.cli.compare.factories import plan_of, write_site
 
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.jobs.automatic import configure_job

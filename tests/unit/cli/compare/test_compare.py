@@ -1,12 +1,12 @@
 """What `fedward compare` refuses or prepares before it trains anything, and what its tables disclose."""
 
 import shutil
-from pathlib import Path
 
 import openpyxl
 import pytest
 from tests.process.in_process import fedward
 from tests.unit.cli import runs
+from tests.unit.cli.compare.factories import EXAMPLE
 from tests.unit.cli.scans import write_site
 from tests.unit.imaging.datasets import classified_sites
 
@@ -17,8 +17,6 @@ from fedward_cli.local.request import Request
 from fedward_cli.local.run import run_training
 from fedward_cli.records import BASELINES, Baselines, ComparedScore, Network, write_record
 from fedward_cli.terminal.view import View
-
-EXAMPLE = Path(__file__).parents[4] / "examples/brain_tumours/variants.yaml"
 
 
 @pytest.fixture(scope="module")

@@ -5,12 +5,11 @@ from datetime import UTC, datetime
 
 import pytest
 from tests.unit.cli import runs
-from tests.unit.cli.compare.test_compare import EXAMPLE
+from tests.unit.cli.compare.factories import EXAMPLE, plan_of, write_site
 from tests.unit.imaging.datasets import classified_sites
-from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
+from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import changed_job
 from fedward_cli.local.cohorts import ensure_key, key_file
 from fedward_cli.local.compare.trainings import Design
@@ -23,18 +22,6 @@ from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_i
 from fedward_protocol.datasets.pools import case_key, read_pool
 
 pytestmark = pytest.mark.heavy
-
-
-def write_site(root, channels, patients=6):
-    for number in range(patients):
-        save(root / f"labelsTr/p{number}.nii.gz", boxes(0, 1))
-        for index, channel in enumerate(channels):
-            save(root / f"imagesTr/p{number}_{index:04}.nii.gz", noise(f"{root.name} {number} {channel}"))
-    declare(root, channel_names=dict(enumerate(channels)), labels={"background": 0, "lesion": 1})
-
-
-def plan_of(job):
-    return configure_job(job, lambda _: None).plan()
 
 
 def plans_alone(root):

@@ -12,7 +12,7 @@ import pytest
 from scipy import stats
 from sklearn.metrics import accuracy_score, roc_auc_score
 from tests.unit.cli import runs
-from tests.unit.cli.report.test_class_matrix import draw, plan_of
+from tests.unit.cli.report.graded_runs import draw, plan_of
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network, two_organs, write_dataset
 
 import fedward

@@ -9,7 +9,7 @@ from tests import releases
 from tests.unit.cli.scans import NAMES, write_site
 from tests.unit.cli.trained_models import predict, voxels
 from tests.unit.imaging.classification.factories import write_pictures
-from tests.unit.protocol.test_job_token import KEY, NOW, job_token
+from tests.unit.protocol.job_tokens import KEY, NOW, job_token
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job

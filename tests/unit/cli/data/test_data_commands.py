@@ -11,19 +11,14 @@ import numpy as np
 import pytest
 import SimpleITK
 from PIL import Image
+from tests.unit.cli.invoking import data
 from tests.unit.imaging.survey.sites import NAMES, brats, ct, describe, liver, masks, save, site
-from typer.testing import CliRunner
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
-from fedward_cli.main import app
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.survey import survey
-
-
-def data(*arguments):
-    return CliRunner().invoke(app, ["data", *map(str, arguments)], catch_exceptions=False)
 
 
 @pytest.mark.heavy

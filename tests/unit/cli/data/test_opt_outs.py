@@ -7,7 +7,7 @@ import openpyxl
 import pytest
 from PIL import Image
 from tests.unit.imaging.datasets import classified_sites
-from tests.unit.operator.site import test_inspection as operator
+from tests.unit.operator.site import inspections as operator
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.jobs.loading import load_job

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 from PIL import ExifTags, Image
-from tests.unit.cli.importing.test_annotations import (
+from tests.unit.cli.importing.annotation_files import (
     CELL,
     CELLS,
     NUCLEUS,

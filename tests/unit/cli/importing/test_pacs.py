@@ -16,8 +16,8 @@ from types import SimpleNamespace
 import pytest
 from hack.dicom_files import item, save, write_seg
 from pydicom import uid
+from tests.unit.cli.importing.earlier_releases import import_with
 from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, write_study
-from tests.unit.cli.importing.test_upgrade import import_with
 
 from fedward_cli.data.pacs_files import read_studies
 from fedward_cli.errors import InputError

@@ -1,13 +1,12 @@
 """A dataset and a state that an earlier release wrote."""
 
-import subprocess
-
 import numpy as np
 import pytest
 from hack.dicom_files import decimals, save, write_rtstruct
 from pydicom import uid
 from pydicom.encaps import encapsulate
 from tests import releases
+from tests.unit.cli.importing.earlier_releases import import_with
 from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, draw, scans, write_study
 
 from fedward_imaging.datasets.discovery.layouts import find_cases
@@ -22,11 +21,6 @@ def trace_through_centres(path, series):
         corners = np.array([(1, 2, 0), (6, 2, 0), (6, 6, 0), (1, 6, 0)]) * (-1.5, -2, 0) + image.ImagePositionPatient
         contour.update({"ContourData": decimals(corners), "NumberOfContourPoints": 4})
     save(drawing)
-
-
-def import_with(version, source, out, state, *options):
-    command = [*releases.FEDWARD, "data", "import", source, out, "--state", state, "--workers=1", *options]
-    subprocess.run(command, env=releases.environment(releases.VERSIONS[version]), check=True, capture_output=True)
 
 
 @pytest.mark.parametrize("version", releases.each_since("0.2.0"))

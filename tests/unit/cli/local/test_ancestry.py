@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from tests.unit.autoconfig.test_inheritance import PICTURES, planned
+from tests.unit.autoconfig.earlier_models import PICTURES, planned
 from tests.unit.node.factories import Audit
-from tests.unit.protocol.test_job_token import job_token
+from tests.unit.protocol.job_tokens import job_token
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import lineage_of

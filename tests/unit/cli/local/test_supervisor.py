@@ -5,10 +5,10 @@ import os
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from hack.kube.waiting import PATIENCE_S
+from tests.unit.cli.local.processes import is_alive
 
 from fedward_cli.local.processes import Command, Crash, Supervisor, environment
 
@@ -34,13 +34,6 @@ async def ready(folder):
     """Wait until the child writes to its pipe; return the process ids that it wrote."""
     text = await asyncio.wait_for(asyncio.to_thread((folder / "ready").read_text), PATIENCE_S)
     return [int(word) for word in text.split()]
-
-
-def is_alive(pid):
-    try:
-        return "Z" not in Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except OSError:
-        return False
 
 
 async def until(condition):

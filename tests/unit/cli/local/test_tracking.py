@@ -15,7 +15,7 @@ from requests.exceptions import SSLError
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from tensorboard.util.tensor_util import make_ndarray
 from tests.unit.cli import runs
-from tests.unit.cli.report.test_report import add_example
+from tests.unit.cli.report.pages import add_example
 from tests.unit.cli.tracked import closed, evaluation, part, write_rounds
 
 from fedward_cli.errors import InputError

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from tests.unit.autoconfig.factories import job_spec, named, plan_for
-from tests.unit.autoconfig.segmentation.test_slices import PICTURES
-from tests.unit.cli.privacy.test_guarantees import card_of
+from tests.unit.autoconfig.segmentation.factories import PICTURES
+from tests.unit.cli.privacy.private_plans import card_of
 
 from fedward_autoconfig import configure
 from fedward_cli.folders.bundle_metadata import lowest_version

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from hack.dicom_files import write_series
 from PIL import Image
-from tests.unit.cli.models.test_classifier_bundle import exported_classifier, untrained_bundle
-from tests.unit.imaging.classification.test_lesions import odd_cases, write_site
+from tests.unit.cli.models.classifier_bundles import exported_classifier, untrained_bundle
+from tests.unit.imaging.classification.lesion_sites import odd_cases, write_site
 
 from fedward_cli import api
 from fedward_cli.errors import InputError

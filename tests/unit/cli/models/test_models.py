@@ -3,22 +3,17 @@
 import hashlib
 import json
 import sys
-from datetime import UTC, datetime
 
 import numpy as np
 import pytest
 import yaml
 from safetensors.numpy import load_file, save
-from tests.unit.cli.trained_models import VALUES, organ_plan
+from tests.unit.cli.models.stored_models import WEIGHTS, keep, liver_plan
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.trained_model import open_model
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import resolve
-from fedward_protocol.kept_models import KeptFile, Receipt
-from fedward_protocol.plan import JobIdentity
-
-WEIGHTS = save({"body": np.ones(3000, "f4"), "head": np.zeros(2, "f4")})
 
 KUBECTL = """
 import pathlib, subprocess, sys
@@ -48,36 +43,6 @@ def get(tmp_path, command):
         return command("models", "get", name, "--from", tmp_path, "--out", tmp_path / "out", *more, code=code)
 
     return get
-
-
-def liver_plan(uid="uid-00001", local=()):
-    plan = organ_plan(values=VALUES)
-    job = JobIdentity(name="liver", namespace="research", uid=uid)
-    return plan.model_copy(update={"job": job, "model": plan.model.model_copy(update={"local": local})})
-
-
-def keep(root, plan, more=None, problem="", weights=WEIGHTS):
-    """Write a job's folder of a store."""
-
-    def described(content):
-        return KeptFile(sha256=hashlib.sha256(content).hexdigest(), nbytes=len(content), round=7)
-
-    files = {"plan.json": plan.canonical()} | ({} if problem else {"model.safetensors": weights}) | (more or {})
-    folder = root / "models" / plan.digest().hex()
-    Receipt(
-        job=plan.job,
-        site="north",
-        dataset="organs",
-        plan_digest=folder.name,
-        received_at=datetime(2030, 1, 2, tzinfo=UTC),
-        model=described(weights),
-        needs_local=bool(plan.model.local),
-        files={name: described(content) for name, content in files.items()},
-        problem=problem,
-    ).write(folder)
-    for name, content in files.items():
-        (folder / name).write_bytes(content)
-    return folder
 
 
 @pytest.mark.heavy

@@ -11,7 +11,7 @@ import pytest
 from PIL import Image
 from tests import tutorials
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.models.test_classifier_bundle import untrained_bundle, write_scans
+from tests.unit.cli.models.classifier_bundles import untrained_bundle, write_scans
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import a_plan
 

@@ -8,8 +8,8 @@ import pytest
 from sklearn.metrics import roc_auc_score
 from tests import tutorials
 from tests.process.in_process import fedward
-from tests.unit.autoconfig.classification.test_classification import hospital
-from tests.unit.autoconfig.test_inheritance import TARGETS, planned
+from tests.unit.autoconfig.classification.factories import hospital
+from tests.unit.autoconfig.earlier_models import TARGETS, planned
 from tests.unit.imaging.classification.factories import classifier_plan
 
 from fedward.initial import load_initial

@@ -3,11 +3,12 @@
 import numpy as np
 import pytest
 from tests.unit.cli import runs
-from tests.unit.cli.models.test_models import keep
+from tests.unit.cli.models.stored_models import keep
+from tests.unit.cli.planning.begun_runs import start
 from tests.unit.cli.scans import LABELS, write_site
 from tests.unit.imaging.segmentation.factories import published
 from tests.unit.imaging.survey import sites
-from tests.unit.imaging.survey.test_mask_faults import ball, ct
+from tests.unit.imaging.survey.sites import ball, ct
 from tests.unit.node.trainer import program_agent as agent
 
 from fedward_cli.errors import InputError
@@ -16,7 +17,6 @@ from fedward_cli.jobs.automatic import configure_job, sourceless_spec, with_stor
 from fedward_cli.jobs.findings import describe_causes
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
-from fedward_cli.local.attempts import begin
 from fedward_cli.local.plan import caveats, notes
 from fedward_cli.local.preparation import estimated_preparation
 from fedward_cli.records import CONFIGURATION, WARNINGS, Configuration, Warnings, read_configuration, write_record
@@ -26,13 +26,6 @@ from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import Resources
 from fedward_protocol.plan import Training
 from fedward_protocol.pretrained import RESNET_18
-
-
-def start(tmp_path, *overrides):
-    folder = Folder(tmp_path / "out")
-    folder.make()
-    job = load_job(None, overrides, {"north": tmp_path / "north"}, spec=sourceless_spec(folder.out))
-    return begin(folder, configure_job(job, print, folder.out))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 import yaml
-from tests.unit.autoconfig.classification.test_classification import hospital, plan_for
+from tests.unit.autoconfig.classification.factories import hospital, plan_for
 
 from fedward.initial import load_initial
 from fedward_cli.errors import InputError

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 import yaml
-from tests.unit.cli.compare.test_comparison_design import write_site
+from tests.unit.cli.compare.factories import write_site
 from tests.unit.node.factories import make_plan
 
 from fedward_cli.local.plan import shown_plan

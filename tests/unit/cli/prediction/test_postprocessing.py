@@ -5,7 +5,7 @@ import pytest
 from skimage.measure import label
 from tests.unit.cli import runs
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.prediction.test_predictions_agree import plain_monai
+from tests.unit.cli.prediction.monai_bundles import plain_monai
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from PIL import Image
-from tests.unit.autoconfig.test_inheritance import PICTURES, planned
+from tests.unit.autoconfig.earlier_models import PICTURES, planned
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.prediction.test_predictions_agree import plain_monai
-from tests.unit.cli.privacy.test_review import subject
+from tests.unit.cli.prediction.monai_bundles import plain_monai
+from tests.unit.cli.prediction.new_scans import UNFAMILIAR, save, write_new_scans
+from tests.unit.cli.privacy.review_subjects import subject
 from tests.unit.imaging.classification.factories import classifier_plan, draw, write_pictures
 from tests.unit.imaging.segmentation.factories import published
 from tests.unit.node.trainer import program_agent as agent
@@ -40,18 +40,6 @@ from fedward_protocol.tensors import read_tensors
 pytestmark = pytest.mark.torch
 
 PRIVATE = {"differentialPrivacy": {"targetEpsilon": 3}}
-UNFAMILIAR = "unlike the training scans"
-
-
-def save(path, pixels):
-    path.parent.mkdir(parents=True, exist_ok=True)
-    Image.fromarray(pixels.astype(np.uint8)).save(path)
-
-
-def write_new_scans(folder):
-    save(folder / "usual.png", draw(99, "benign", "round"))
-    save(folder / "stripes.png", 50 + np.indices((48, 64)).sum(axis=0) // 2 % 2 * 140)
-    return folder
 
 
 def lesion_plan(**sections):

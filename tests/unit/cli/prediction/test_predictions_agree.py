@@ -2,12 +2,12 @@
 
 import json
 
-import ignite  # noqa: F401 - or a `fedward predict` in this process could hide it from MONAI
 import nibabel
 import numpy as np
 import pytest
 from PIL import Image
 from tests.unit.cli import trained_models as models
+from tests.unit.cli.prediction.monai_bundles import plain_monai
 from tests.unit.node.trainer import program_agent as agent
 
 from fedward_protocol.plan import Model, Network
@@ -22,16 +22,6 @@ def train(plan, data, folder):
     tasks = [{"evaluates": False}, {"trains": False}]
     *_, evaluated = agent.run(plan, data, agent.create_model(plan, folder), folder / "s", tasks)
     return models.deliver(folder / "run", plan, folder / "s/1.safetensors"), evaluated["metrics"]
-
-
-def plain_monai(bundle, files):
-    from monai.bundle import run
-
-    config = bundle / "configs/inference.json"
-    assert "fedward" not in config.read_text()
-    run(config_file=str(config), logging_file=False, bundle_root=str(bundle), cases=[list(map(str, files))])
-    (written,) = (bundle / "eval").rglob("*.nii.gz")
-    return written
 
 
 def as_monai_deploy(bundle, file, postprocessing="postprocessing"):

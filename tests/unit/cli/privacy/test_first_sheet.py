@@ -4,20 +4,16 @@ import math
 import re
 
 import pytest
-from tests.unit.cli.privacy.test_guarantees import head
-from tests.unit.cli.privacy.test_review import NOISE, script, subject
+from tests.unit.cli.privacy.private_plans import head, private
+from tests.unit.cli.privacy.review_subjects import NOISE, script, subject
 from tests.unit.operator.site.conftest import plan_for, policy
-from tests.unit.operator.site.test_terms import offering
+from tests.unit.operator.site.policies import offering
 
 from fedward_cli.cluster.gateway import Spent
 from fedward_cli.study.pages import as_html
 from fedward_cli.study.review import review
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.plan import Study
-
-
-def private(epsilon):
-    return head({"targetEpsilon": epsilon}, evaluation={"noise": {"epsilon": epsilon}, "metric": "auc", "every": 20})
 
 
 @pytest.mark.parametrize(

@@ -2,60 +2,28 @@
 
 import math
 from dataclasses import replace
-from datetime import UTC, datetime
 
 import pytest
 import yaml
-from tests.unit.cli.privacy.test_review import JOB, NOISE, script, subject
+from tests.unit.cli.privacy.private_plans import FIVE, card_of, changed, head, loss_of
+from tests.unit.cli.privacy.review_subjects import JOB, NOISE, script, subject
 from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, site_job
 
 from fedward_cli.cluster.gateway import Spent
-from fedward_cli.folders.run import Attempt
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.loading import load_job
-from fedward_cli.observation.observe import History
-from fedward_cli.observation.outcome import Ending, result_of
-from fedward_cli.records import RESULT, write_record
-from fedward_cli.report import write_report
 from fedward_cli.study.pages import as_text
 from fedward_cli.study.review import review
 from fedward_node.gateway.audit_log.audit import AuditLog
 from fedward_operator.api.policy import InspectedDataset
-from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.loss import loss_of_updates
 
-FIVE = ["east", "mid", "north", "south", "west"]
 HELD_OUT = "A chosen model can single out a held-out patient"
-
-
-def changed(plan, **sections):
-    document = plan.model_dump(mode="json", by_alias=True)
-    for name, value in sections.items():
-        document[name] = document[name] | value if isinstance(value, dict) else value
-    return Plan.model_validate(document)
-
-
-def head(private=None, **sections):
-    """Return the plan of a linear head with 40 rounds at five sites."""
-    training = {"differentialPrivacy": private} if private else {"penalties": [1.0]}
-    plan = changed(
-        plan_for(),
-        sites=FIVE,
-        model={"task": "classification", "network": {"name": "DINOv2", "pretrained": "facebook/dinov2-small"}},
-        data={"modalities": ["image"], "targets": [{"name": "diagnosis", "classes": ["benign", "malignant"]}]},
-        training={"patch": [112, 112], **training},
-        rounds={"count": 40},
-    )
-    return changed(plan, **sections)
 
 
 def segmentation(private):
     training = {"batchSize": 8, "localEpochs": 2, "differentialPrivacy": private}
     return changed(plan_for(), rounds={"count": 50}, training=training)
-
-
-def loss_of(found):
-    return dict(found.facts)["Privacy loss"]
 
 
 def test_chosen_weights_without_rounds_get_no_reassurance():
@@ -222,14 +190,6 @@ def test_a_researcher_reads_the_same_as_the_hospital(tmp_path, plan, warning):
     assert (summary["sites"], summary["summary"]) == (FIVE, found.guarantee)
     assert set(warnings) <= set(found.warnings)
     assert any(warning in each for each in warnings)
-
-
-def card_of(folder, plan, image=None):
-    result = result_of(Attempt(plan, 1), History(folder), datetime.now(UTC), Ending("Failed"), image)
-    sites = tuple(site.model_copy(update={"nbytes_up": 1}) for site in result.sites)
-    write_record(folder / RESULT, result.model_copy(update={"sites": sites}))
-    write_report(folder)
-    return " ".join((folder / "model-card.md").read_text().replace("\\", "").split())
 
 
 def test_the_model_card_says_what_its_epsilon_leaves_out(tmp_path):

@@ -6,29 +6,18 @@ from html.parser import HTMLParser
 
 import pytest
 import yaml
+from tests.unit.cli.privacy.review_subjects import JOB, NOISE, script, subject
 from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, site_job
 
 from fedward_cli.cluster.gateway import Spent
 from fedward_cli.errors import InputError
 from fedward_cli.study.pages import as_html, as_text, write_code
 from fedward_cli.study.review import review
-from fedward_cli.study.subject import Subject
 from fedward_node.gateway.audit_log.audit import AuditLog
-from fedward_operator.api.job import Resources
 from fedward_operator.api.policy import InspectedDataset
 from fedward_protocol.plan import DifferentialPrivacy, Evaluation, Model, Rounds, Script, SharedNoise, Study, Training
 
 MARKUP = '<script>alert(1)</script><img src=x onerror="alert(2)">\x1b[2J\u202e'
-NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}
-
-
-def subject(plan=None, rules=None, **fields):
-    given = Subject(plan or plan_for(), "north", rules or policy(), None, Resources(), "waits for your approval")
-    return replace(given, **fields)
-
-
-def script(**files):
-    return Model(script=Script(files={"train.py": "import fedward\n", **files}))
 
 
 def tags_of(page):
@@ -218,9 +207,6 @@ def test_a_built_in_model_is_measured_without_the_code_in_the_reviewers_folder(t
     (tmp_path / "numpy.py").write_text("raise SystemExit(1)")
     monkeypatch.chdir(tmp_path)
     assert " MB out " in " ".join(command("review", "job.yaml").out.split())
-
-
-JOB = {"job": "research/liver", "job_uid": "uid-1", "dataset": "liver"}
 
 
 def test_an_export_has_the_decisions_and_counts_a_repeated_update_once(tmp_path, command):

@@ -3,7 +3,7 @@
 from copy import deepcopy
 
 import pytest
-from tests.unit.cli.privacy.test_review import subject
+from tests.unit.cli.privacy.review_subjects import subject
 from tests.unit.operator.site.conftest import policy, resource, site_job
 
 from fedward_cli.study.pages import as_text

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.unit.cli.privacy.test_review import NOISE, script
+from tests.unit.cli.privacy.review_subjects import NOISE, script
 from tests.unit.operator.site.conftest import plan_for, policy, site_job
 
 from fedward_cli.study.pages import as_text

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from tests.unit.cli.privacy.test_first_sheet import private
-from tests.unit.cli.privacy.test_review import JOB, NOISE, script, subject
+from tests.unit.cli.privacy.private_plans import private
+from tests.unit.cli.privacy.review_subjects import JOB, NOISE, script, subject
 from tests.unit.operator.site.conftest import plan_for, policy
 
 from fedward_cli.errors import InputError

@@ -6,14 +6,10 @@ import numpy as np
 import pytest
 from scipy.special import softmax
 from sklearn import metrics
-from tests.unit.cli import runs
-from tests.unit.cli.report.test_classifier_figures import released
-from tests.unit.cli.report.test_scores import MODEL
+from tests.unit.cli.report.graded_runs import GRADE, draw, ended, plan_of
+from tests.unit.cli.report.scored_runs import MODEL, released
 
 import fedward
-from fedward_cli.folders.run import Folder
-from fedward_cli.observation.outcome import Ending, write_ended_job
-from fedward_cli.records import read_result
 from fedward_cli.report.classifier import confusion_matrices, matrices_of
 from fedward_cli.report.overview import by_hospital
 from fedward_cli.report.scoreboard import scoreboard
@@ -23,44 +19,11 @@ from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.job_token import EvaluationLimits
-from fedward_protocol.plan import Plan
 from fedward_protocol.scores.estimates.kappa import weighted_kappa
 from fedward_protocol.wire import federation_pb2 as pb
 
-GRADE = {"name": "grade", "classes": ["0", "1", "2", "3", "4"]}
 SITES = {"north": (60, 30, 40, 25, 12), "south": (20, 9, 14, 8, 6)}
 """The patients of each class."""
-
-
-def plan_of(sites, targets, **fields):
-    return Plan.model_validate(
-        {
-            "job": {"name": "study", "namespace": "research", "uid": "00000000-0000-4000-8000-000000000000"},
-            "federation": "fedward.test",
-            "sites": sorted(sites),
-            "rounds": {"count": 1, "quorum": 1, "deadlineS": 60, "graceS": 1},
-            "model": {"task": "classification", "network": {"name": "DINOv2"}},
-            "data": {"dataset": "scans", "testFraction": 0.2, "targets": targets},
-            **fields,
-        }
-    )
-
-
-def ended(out, plan, history):
-    folder = Folder(out)
-    folder.make()
-    folder.plan.write_bytes(plan.canonical())
-    write_ended_job(folder, 1, runs.STARTED, Ending("Completed", runs.STARTED), history, None)
-    return read_result(out)
-
-
-def draw(random, counts, never, blur=0.7):
-    """Return grades, and probabilities that mostly mistake neighbours."""
-    grades = np.repeat(np.arange(len(counts)), counts)
-    seen = grades + random.normal(0, blur, len(grades))
-    logits = -((seen[:, None] - np.arange(len(counts))) ** 2)
-    logits[:, list(never)] -= 20
-    return grades, softmax(logits, axis=1)
 
 
 def study(out, sites=SITES, *, targets=(GRADE,), min_cases=1, never=(), old=(), blur=0.7, **fields):

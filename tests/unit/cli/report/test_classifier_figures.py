@@ -12,18 +12,13 @@ from sklearn import metrics
 from sklearn.linear_model import LogisticRegression
 from tests import releases
 from tests.unit.cli import runs
-from tests.unit.cli.report.test_scores import MODEL, read_csv, texts
-from tests.unit.protocol.test_job_token import job_token
+from tests.unit.cli.report.scored_runs import MODEL, read_csv, released, texts
 
 import fedward
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.records import read_result, scores_of
 from fedward_cli.report import write_report
-from fedward_node.gateway.limits import egress
-from fedward_node.gateway.scores import evaluations
-from fedward_node.gateway.scores.noisy_scores import noisy_summary
-from fedward_node.noise import Random
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
@@ -59,15 +54,6 @@ def scores_of_site(plan, random, labels, probabilities, patients):
     return fedward.classification(
         probabilities, labels, cases=cases, patients=names, classes=keys, values={"log_loss": losses}
     )
-
-
-def released(evaluation, plan, site, min_cases):
-    if plan.evaluation.noise:
-        summary = noisy_summary(evaluation.summaries.cases, plan, 0.3, Random(bytes(32)), is_test=evaluation.test)
-        return pb.Evaluation(model_digest=MODEL.digest, summaries=Summaries(noisy=summary).message())
-    leaving = egress.evaluation(evaluation, min_cases, 64)
-    evaluations.release(evaluation, leaving, job_token(site=site, min_cases=min_cases), plan)
-    return leaving
 
 
 def study(out, min_cases=1, *, sites=None, targets=(DIAGNOSIS,), are_sites_old=False, seed=0, **fields):

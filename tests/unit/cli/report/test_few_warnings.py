@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 from tests.unit.cli import runs
-from tests.unit.cli.data.test_data_classes import site
-from tests.unit.cli.report.test_findings import MIRRORED, POOR, shown
+from tests.unit.cli.report.shown_findings import MIRRORED, POOR, shown
+from tests.unit.imaging.datasets.classified_sites import site
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.text import check_text

@@ -1,12 +1,11 @@
 """A run has one list of findings, which terminal, report, model card and result.json all show."""
 
-import html
-import re
 import shutil
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.unit.cli import runs
+from tests.unit.cli.report.shown_findings import MIRRORED, POOR, shown
 
 from fedward_cli import api
 from fedward_cli.folders.run import Folder
@@ -27,39 +26,10 @@ from fedward_cli.records import (
     write_record,
 )
 from fedward_cli.records.rounds import UpdateMeasure
-from fedward_cli.report import write_report
 from fedward_cli.report.comparison import RunComparison
-from fedward_cli.report.findings import write_result
-from fedward_cli.terminal.cautions import is_for_report_only
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.overall import direction_warning
-
-MIRRORED = LabelVerdict(
-    reason="MasksMirrored", detail="They are mirrored. Ask.", statement="They are mirrored.", remedy="Ask."
-)
-POOR = {"dice": Mean(sum=2.4, count=6), "hd95": Mean(sum=6, count=6), "too_large": Mean(sum=3, count=6)}
-
-
-def assert_same_findings(terminal, out):
-    """Check that all outputs have the findings of result.json, in their order and no others, and return them."""
-    findings = [each for each in read_result(out).findings if not each.shown_in]
-    report = html.unescape((out / "report.html").read_text("utf-8"))
-    card = (out / "model-card.md").read_text("utf-8").replace("\\", "")
-    codes = {terminal: r"(?m) \[(\w+)\]$", report: r'data-finding="(\w+)"', card: r"(?m)^- \*\*\w+\*\* \((\w+)\)"}
-    for text, pattern in codes.items():
-        expected = [each for each in findings if text is not terminal or not is_for_report_only(each)]
-        assert re.findall(pattern, text) == [each.code for each in expected]
-        for finding in expected:
-            assert all(part in text for part in (finding.where, finding.message, finding.remedy))
-    return findings
-
-
-def shown(out, result, records=()):
-    """Return the findings by their codes."""
-    write_result(runs.write(out, result, records), result)
-    write_report(out)
-    return {each.code: each for each in assert_same_findings("\n".join(problems(result, out)), out)}
 
 
 def test_a_site_whose_updates_were_refused_has_not_missed_these_rounds(tmp_path):

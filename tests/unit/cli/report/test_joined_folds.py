@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 from sklearn.metrics import roc_auc_score
-from tests.unit.cli.report.test_scores import classified, ended, per_case, predictions, read_csv
+from tests.unit.cli.report.scored_runs import classified, ended, per_case, predictions, read_csv
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.report.comparison import RunComparison

@@ -9,11 +9,12 @@ import pytest
 from PIL import Image
 from tests.browser import CHROMIUM, LAPTOP, PHONE, open_tab
 from tests.unit.cli import runs
-from tests.unit.cli.data.test_data_commands import data, site
-from tests.unit.cli.privacy.test_review import JOB, script, subject
-from tests.unit.cli.report.test_report import add_example
-from tests.unit.cli.report.test_scores import ended, per_case
+from tests.unit.cli.invoking import data
+from tests.unit.cli.privacy.review_subjects import JOB, script, subject
+from tests.unit.cli.report.pages import add_example
+from tests.unit.cli.report.scored_runs import ended, per_case
 from tests.unit.imaging.classification.factories import classifier_plan, write_pictures
+from tests.unit.imaging.survey.sites import site
 from tests.unit.node.trainer.program_agent import create_model
 from tests.unit.operator.site.conftest import plan_for
 from typer.testing import CliRunner

@@ -5,17 +5,16 @@ import json
 
 import numpy as np
 import pytest
-from scipy.special import expit
 from scipy.stats import f_oneway
 from sklearn.metrics import recall_score, roc_auc_score
 from tests.unit.cli import runs
-from tests.unit.cli.report.test_report import Page
+from tests.unit.cli.report.pages import Page
+from tests.unit.cli.report.scored_runs import classified, ended, per_case, predictions, read_csv, texts
 from typer.testing import CliRunner
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.main import app
-from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report import write_report
@@ -26,76 +25,18 @@ from fedward_cli.report.overview import STEPS_ALONE, by_hospital, comparison_not
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
-from fedward_cli.terminal.summary import achievements, problems
+from fedward_cli.terminal.summary import achievements
 from fedward_cli.tracking.points import delivered_points, points_of
 from fedward_imaging.segmentation.scores import score
-from fedward_protocol.classifier import given_thresholds
-from fedward_protocol.plan import Plan
-from fedward_protocol.scores.estimates.histograms import histograms, protect
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums, mean_contributions
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
-MODEL = pb.ModelRef(round=1, digest=b"\1" * 32)
-
-
-def ended(out, validation, tests=None, digest=MODEL.digest, **settings):
-    """Write the folder of a job whose sites reported this, and return its result."""
-    tests = tests or {}
-    fields = {
-        "job": {"name": "study", "namespace": "research", "uid": "00000000-0000-4000-8000-000000000000"},
-        "federation": "fedward.test",
-        "sites": sorted({*validation, *tests}),
-        "rounds": {"count": 1, "quorum": 1, "deadlineS": 60, "graceS": 1},
-        "model": {"script": {"files": {"train.py": "pass"}}},
-        "data": {"dataset": "scans", "testFraction": 0.2 if tests else None},
-    }
-    folder = Folder(out)
-    folder.make()
-    plan = Plan.model_validate(fields | settings)
-    folder.plan.write_bytes(plan.canonical())
-    status = pb.JobStatus(state="Completed", best=MODEL, thresholds=given_thresholds(plan.data))
-    history = [pb.Observation(status=status)]
-    for site, report in validation.items():
-        history.append(pb.Observation(site_round=pb.SiteRound(round=1, site=site, evaluated_round=1, report=report)))
-    for site, report in tests.items():
-        history.append(pb.Observation(site_test=pb.SiteTest(site=site, evaluation={"model_digest": digest, **report})))
-    write_ended_job(folder, 1, runs.STARTED, Ending("Completed", runs.STARTED), history, None)
-    return read_result(out)
-
 
 def plain(**values):
     return {"metrics": {name: pb.MeanMetric(sum=value, count=1) for name, value in values.items()}}
-
-
-def per_case(gains=None, **values):
-    moments = {name: summarise(each) for name, each in values.items()}
-    summaries = Summaries(moments, gains={} if gains is None else {"dice": summarise(gains)})
-    metrics = {name: pb.MeanMetric(sum=each.sum, count=each.cases) for name, each in moments.items()}
-    return {"metrics": metrics, "summaries": summaries.message()}
-
-
-def classified(labels, scores, min_cases=1):
-    released = {name: protect(each, min_cases) for name, each in histograms(scores, labels).items()}
-    return {"summaries": Summaries(histograms=released).message()}
-
-
-def predictions(positives, negatives, shift):
-    labels = np.arange(positives + negatives) < positives
-    return labels, expit(np.random.default_rng(positives).normal(size=len(labels)) + labels + shift)
-
-
-def texts(out):
-    """Return summary, report and model card."""
-    summary = " ".join([*achievements(read_result(out), out), *problems(read_result(out), out)])
-    card = (out / "model-card.md").read_text().replace("|", " ")
-    return " ".join(summary.split()), Page(out).text, " ".join(card.split())
-
-
-def read_csv(path):
-    return list(csv.DictReader(path.read_text("utf-8-sig").splitlines()))
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ import pytest
 from scipy import optimize, stats
 from scipy.special import expit
 from sklearn.metrics import recall_score, roc_auc_score
-from tests.unit.cli.privacy.test_guarantees import changed, head, loss_of
-from tests.unit.cli.privacy.test_review import subject
-from tests.unit.cli.report.test_scores import MODEL, ended, read_csv, texts
+from tests.unit.cli.privacy.private_plans import changed, head, loss_of
+from tests.unit.cli.privacy.review_subjects import subject
+from tests.unit.cli.report.scored_runs import MODEL, ended, read_csv, texts
 from tests.unit.imaging.datasets import classified_sites
 from tests.unit.node.conftest import hub, make_site, model, site
 from tests.unit.node.scoring import (

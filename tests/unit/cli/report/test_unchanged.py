@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from tests.unit.cli.report.test_class_matrix import GRADE, ended, plan_of
+from tests.unit.cli.report.graded_runs import GRADE, ended, plan_of
 
 from fedward_cli.observation.progress import of_status
 from fedward_cli.observation.unchanged import of_delivery

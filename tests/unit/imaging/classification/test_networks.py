@@ -1,18 +1,16 @@
 """Pictures, the backbone, its stored features, and fine-tuning."""
 
-from types import SimpleNamespace
-
 import numpy as np
 import pytest
 from hack.dicom_files import write_series
 from PIL import Image
-from tests.unit.imaging.classification.factories import DIAGNOSIS, SHAPE, classifier_plan, published_backbone
+from tests.unit.imaging.classification.factories import classifier_plan, published_backbone
+from tests.unit.imaging.classification.fine_tuning import a_task, fine_tuning_plan, volumes_with_a_finding
 
 from fedward_cli.prediction.dicom_inputs import find_dicom
 from fedward_cli.prediction.dicom_results import as_files
 from fedward_imaging.classification.logistic import UNKNOWN, log_losses
 from fedward_imaging.datasets.cases import Case, Folder, Volume
-from fedward_imaging.datasets.classified_cases import Example
 from fedward_imaging.datasets.voxels.scans import read_case, read_images
 from fedward_protocol.reasons import RefusedError
 
@@ -121,32 +119,6 @@ def test_both_kinds_of_training_have_the_same_loss():
 
     assert log_losses(logits, classes, [1, 3]) == pytest.approx(expected)
     assert cross_entropy(torch.tensor(logits), torch.tensor(classes), [1, 3]).item() == pytest.approx(np.mean(expected))
-
-
-def volumes_with_a_finding(count):
-    """Return cases of two to four slices with four channels. One slice of a malignant case is bright."""
-    import torch
-
-    random = np.random.default_rng(0)
-    examples = []
-    for number in range(count):
-        pictures = torch.from_numpy(random.uniform(0, 0.4, (2 + number % 3, 4, 14, 14))).half()
-        pictures[random.integers(len(pictures))] += 0.5 * (number % 2)
-        examples.append(Example(None, str(number), (number % 2, None), pictures.clone))
-    return examples
-
-
-def fine_tuning_plan():
-    augmentation = {"probability": 0.5, "rotation": 10, "scaling": 0.1, "gamma": 0.1, "noise": 0.1}
-    settings = {"patch": [14, 14, 4], "batchSize": 4, "augmentation": augmentation, "mirror": [0, 2]}
-    return classifier_plan((DIAGNOSIS, SHAPE), list("abcd"), args={"depth": 2, "trained_blocks": 1}, **settings)
-
-
-def a_task(steps):
-    task = SimpleNamespace(learning_rate=1e-4, steps=steps, seed=1, stopped=False)
-    task.progress = lambda *_, **__: None
-    task.proximal_term = lambda _: 0.0
-    return task
 
 
 @pytest.mark.heavy

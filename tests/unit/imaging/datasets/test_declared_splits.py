@@ -9,8 +9,8 @@ from collections import OrderedDict
 import numpy as np
 import openpyxl
 import pytest
+from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, noise, save, split_of
-from tests.unit.imaging.datasets.test_pairs import NUMBERS, lay_out
 
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.opening import open_dataset

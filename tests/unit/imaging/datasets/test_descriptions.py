@@ -5,8 +5,8 @@ import random
 
 import numpy as np
 import pytest
+from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, noise, sizes_of, write
-from tests.unit.imaging.datasets.test_pairs import NUMBERS, drawing, lay_out, pairs_of, warnings_of
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset

@@ -3,8 +3,8 @@
 import json
 
 import pytest
+from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, warnings_of
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet, split_of
-from tests.unit.imaging.datasets.test_pairs import NUMBERS, lay_out, warnings_of
 
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.discovery.classified import find_classified

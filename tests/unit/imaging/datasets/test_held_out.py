@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
-from tests.unit.imaging.datasets.test_pairs import NUMBERS, drawing, lay_out, warnings_of
 
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.survey import survey

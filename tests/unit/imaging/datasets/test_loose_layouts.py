@@ -3,9 +3,8 @@
 import json
 
 import pytest
+from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, offers, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
-from tests.unit.imaging.datasets.test_pairs import NUMBERS, lay_out, pairs_of, warnings_of
-from tests.unit.imaging.datasets.test_rivals import offers
 
 from fedward_imaging.datasets.discovery.classified import find_any, find_classified, find_segmented
 from fedward_imaging.datasets.refusals import UndescribedError, explain

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, sizes_of, write
 
 from fedward_cli.data.split import split_dataset
@@ -11,34 +12,6 @@ from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
-
-NUMBERS = range(10, 22)
-
-
-def drawing(number, value=255):
-    """Return a mask of 24 × 32 pixels, of which 4 × number are set."""
-    mask = np.zeros((24, 32), np.uint8)
-    mask[8:12, 4 : 4 + number] = value
-    return mask
-
-
-def lay_out(root, scans, masks, numbers=NUMBERS, value=255):
-    for number in numbers:
-        for pattern in scans.split("|"):
-            write(root / pattern.format(n=number, p=number // 2))
-        for pattern in filter(None, masks.split("|")):
-            write(root / pattern.format(n=number, p=number // 2), drawing(number, value))
-    return root
-
-
-def pairs_of(root):
-    found = find_cases(root).cases
-    return {tuple(str(path.relative_to(root)) for path in (case.files[0], case.label.path)) for case in found}
-
-
-def warnings_of(root, **options):
-    found = survey(root, **options)
-    return {each.code: each for each in found.notices + found.problems}
 
 
 @pytest.mark.parametrize(

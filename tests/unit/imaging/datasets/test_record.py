@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from PIL import Image, ImageFile
+from tests.unit.imaging.datasets.case_records import entries
 from tests.unit.imaging.opened_files import opened_pictures
 
 from fedward_cli.data.pooling import write_pool
@@ -80,11 +81,6 @@ def check(root, **settings):
 def afresh(root, **settings):
     shutil.rmtree(record_folder(root))
     return check(root, **settings)[0]
-
-
-def entries(root):
-    with closing(sqlite3.connect(record_folder(root) / "cases.db")) as database:
-        return database.execute("SELECT subject, value FROM entries WHERE length(subject) = 32").fetchall()
 
 
 @pytest.mark.parametrize("kind", ["pictures", "masks"])

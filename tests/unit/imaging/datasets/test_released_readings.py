@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from tests import releases
+from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 from tests.unit.imaging.datasets.sites import declare
-from tests.unit.imaging.datasets.test_pairs import NUMBERS, lay_out
 
 READ = """
 import json, sys

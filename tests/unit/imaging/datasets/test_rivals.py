@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
+from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, offers, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import AFFINE, boxes, declare, noise, save, sizes_of, write
-from tests.unit.imaging.datasets.test_pairs import NUMBERS, drawing, lay_out, pairs_of, warnings_of
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset
@@ -13,20 +13,6 @@ from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.splits.patients import patient_sources
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
-
-
-def offers(root):
-    """Return the dataset that each offered description gives, by its meaning. Each must keep its promise."""
-    with pytest.raises(UndescribedError) as refused:
-        find_cases(root)
-    folders = {}
-    for choice in refused.value.choices:
-        declare(root, **choice.fields)
-        folder = folders[choice.meaning] = find_cases(root)
-        drawn = sum(bool(case.label or case.masks) for case in folder.cases)
-        assert (drawn, len(folder.cases) - drawn) == (choice.cases, choice.unlabelled)
-        (root / "dataset.json").unlink()
-    return folders
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,8 @@
 """Cases are one patient's if any declaration says so."""
 
 import pytest
+from tests.unit.imaging.datasets.paired_files import lay_out, warnings_of
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet
-from tests.unit.imaging.datasets.test_pairs import lay_out, warnings_of
 
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection

@@ -3,26 +3,11 @@
 import numpy as np
 import pytest
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.prediction.test_predictions_agree import plain_monai
+from tests.unit.cli.prediction.monai_bundles import plain_monai
+from tests.unit.imaging.segmentation.body_scans import body_in_air, slice_plan
 from tests.unit.node.trainer import brats_folders as folders
 
 pytestmark = pytest.mark.torch
-
-
-def slice_plan(patch=(32, 32, 1), **training):
-    return folders.a_plan(
-        model={"network": {"name": "MobileNetUNet"}},
-        data={"dataset": "organs", "modalities": ["CT"], "regions": {"liver": ["liver"]}},
-        training={"patch": patch} | training,
-    )
-
-
-def body_in_air(slices=6):
-    """Return a CT whose body needs two windows along the first axis and one along the second, in up to two slices."""
-    image = np.full((96, 64, slices), -1000, np.float32)
-    body = image[9:85, 15:55, slices // 2 :][..., :2]
-    body[:] = np.random.default_rng(0).normal(0, 300, body.shape)
-    return image
 
 
 @pytest.mark.parametrize(("fits", "windows"), [(None, [(32, 32, 1)] * 5 * 3 * 6), (True, [(48, 48, 1)] * 2 * 2)])

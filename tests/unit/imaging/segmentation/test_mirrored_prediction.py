@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.prediction.test_predictions_agree import plain_monai
+from tests.unit.cli.prediction.monai_bundles import plain_monai
 from tests.unit.node.trainer import brats_folders as folders
 
 pytestmark = pytest.mark.torch

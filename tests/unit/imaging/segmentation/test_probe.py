@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from tests.unit.imaging.segmentation.factories import probe_plan, published, two_organs, write_dataset
-from tests.unit.node.trainer import program_agent as agent
+from tests.unit.imaging.segmentation.factories import probe_plan, published, write_dataset
+from tests.unit.imaging.segmentation.trained_probes import ROUNDS, train
 
 from fedward_cli.folders.bundles import write_monai_bundle
 from fedward_cli.folders.run import Folder
@@ -15,22 +15,6 @@ from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.torch
-
-ROUNDS = 20
-
-
-def train(folder, privacy):
-    """Return plan, submissions and the last model of a site whose slices are smaller than the patch."""
-    published(DINOV2_SMALL)
-    plan = probe_plan(ROUNDS, differentialPrivacy=privacy, activation="softmax", optimizer={"lr": 6})
-    network = plan.model.network.model_copy(update={"args": {"guided": True}})
-    plan = plan.model_copy(update={"model": plan.model.model_copy(update={"network": network})})
-    if privacy:
-        plan = plan.model_copy(update={"data": plan.data.model_copy(update={"validation_fraction": 0})})
-    data = write_dataset(folder / "data", two_organs((16, 14, 2)).repeat(2, axis=0).repeat(2, axis=1), cases=5)
-    tasks = [{"evaluates": number == ROUNDS - 1, "scores": str(folder / "scores")} for number in range(ROUNDS)]
-    found = agent.run(plan, data, agent.create_model(plan, folder), folder / "s", tasks)
-    return plan, found, folder / f"s/{ROUNDS}.safetensors"
 
 
 @pytest.mark.heavy
@@ -114,8 +98,9 @@ def test_a_few_windows_stand_for_a_long_volume_and_show_its_smallest_region(tmp_
 
 def test_a_patient_with_many_extreme_windows_moves_the_sum_by_its_bound_and_no_more():
     import torch
-    from tests.attacks.test_canaries import DINOv2Probe, canary_window
+    from tests.attacks.canaries import canary_window
 
+    from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe
     from fedward_imaging.segmentation.probe_fit import ProbeFit
 
     sums = []

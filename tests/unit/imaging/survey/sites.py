@@ -59,3 +59,9 @@ def brats(root, enhancing=3, separator="-"):
         for channel in ("t1c", "t1n", "t2w", "t2f"):
             save(root / name / f"{name}{separator}{channel}.nii.gz", ct(name + channel, mask) + 1000)
     return root
+
+
+def ball(case):
+    centre = np.random.default_rng(int(case)).uniform((6, 8, 15), (18, 18, 18))
+    distances = np.linalg.norm(np.indices((24, 24, 24)).T - centre, axis=-1).T
+    return (distances < 5.5).astype(np.uint8)

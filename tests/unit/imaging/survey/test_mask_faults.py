@@ -3,17 +3,11 @@
 import numpy as np
 import pytest
 from scipy import ndimage
-from tests.unit.imaging.survey.sites import ct, describe, save
+from tests.unit.imaging.survey.sites import ball, ct, describe, save
 
 from fedward_imaging.survey import survey
 
 CASES = tuple(f"{number:02}" for number in range(12))
-
-
-def ball(case):
-    centre = np.random.default_rng(int(case)).uniform((6, 8, 15), (18, 18, 18))
-    distances = np.linalg.norm(np.indices((24, 24, 24)).T - centre, axis=-1).T
-    return (distances < 5.5).astype(np.uint8)
 
 
 def warnings_of(root, cases=("03",), *, mask=None, scan=None, channel="CT", labels=None):

@@ -140,3 +140,7 @@ class SimulatedJob:
 
     def condition(self, kind):
         return condition_of(self.status, kind)
+
+
+RUNNING = {"aggregator": aggregator(), "pods": [pod()], "site_jobs": site_jobs(), "progress": progress()}
+REFUSED = site_job("east", state="Refused", reason="DatasetUnknown", message="no brats here")

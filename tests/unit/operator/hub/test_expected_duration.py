@@ -1,9 +1,9 @@
 """A job's status says how long it takes, and names a site that needs a GPU."""
 
 import pytest
-from tests.unit.operator.hub.factories import SITES, SimulatedJob, progress, site_jobs, spec
-from tests.unit.operator.hub.test_reconciler import Hub, join, settle, sharing, statistics
-from tests.unit.operator.hub.test_status import REFUSED, RUNNING
+from tests.unit.operator.hub.factories import REFUSED, RUNNING, SITES, SimulatedJob, progress, site_jobs, spec
+from tests.unit.operator.hub.simulated_hub import Hub, join, settle, sharing
+from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_cli.cluster.watch import of_job
 from fedward_cli.terminal.view import Lines

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from tests.unit.operator.hub.factories import SITES, SimulatedJob, aggregator, pod, progress, site_job, site_jobs, spec
-from tests.unit.operator.test_pods import EVICTION, terminated
+from tests.unit.operator.pod_statuses import EVICTION, terminated
 
 from fedward_operator.api.turn import Demand
 from fedward_operator.hub.queue import standing_of

@@ -3,30 +3,11 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.unit.operator.hub.factories import UID
+from tests.unit.operator.hub.planned_jobs import FEDERATION, job
 
-from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import UnresolvableError, code_of, configured, given_fields, resolve
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.plan import Plan, Script
-
-FEDERATION = "fedward.localhost"
-
-
-def job(sites, rounds=None, **spec):
-    document = {
-        "apiVersion": "fedward.io/v1alpha1",
-        "kind": "FederatedJob",
-        "metadata": {"name": "glioma", "namespace": "research", "uid": UID},
-        "spec": {
-            "model": {"network": {"name": "SegResNet"}},
-            "data": {"dataset": "brats"},
-            "sites": sites if isinstance(sites, dict) else {"names": sites},
-            "rounds": {"count": 3, **(rounds or {})},
-            **spec,
-        },
-    }
-    return FederatedJob.model_validate(document)
 
 
 def plan_of(job, sites):

@@ -1,94 +1,21 @@
 """Which objects the hub writes for a FederatedJob, and when."""
 
-import itertools
 import json
 from datetime import datetime, timedelta
 
 import pytest
-from tests.unit.autoconfig.classification.test_classification import hospital, plan_for
-from tests.unit.operator.hub.factories import KEY, NOON, SITES, UID, SimulatedJob, aggregator, progress, site_jobs, spec
+from tests.unit.autoconfig.classification.factories import hospital, plan_for
+from tests.unit.operator.hub.factories import KEY, SITES, UID, SimulatedJob, aggregator, progress, site_jobs, spec
+from tests.unit.operator.hub.simulated_hub import SETTINGS, Api, Hub, join, settle, sharing, stored
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator import naming
-from fedward_operator.conditions import StatusWriter, find
+from fedward_operator.conditions import find
 from fedward_operator.hub import resources
-from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
-from fedward_operator.hub.reconciler import HubReconciler
+from fedward_operator.hub.cache import Owner
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError
-from fedward_protocol.datasets.inspection import pack_statistics
 from fedward_protocol.plan import Plan
-
-VERSIONS = itertools.count(1)
-SETTINGS = HubSettings("fed.example.org", "hub.example:443", "example.org/aggregator:1", "example.org/trainer:1")
-
-
-def stored(manifest):
-    defaults = {"uid": f"uid-{manifest['metadata']['name']}", "generation": 1}
-    return {**manifest, "metadata": {**defaults, **manifest["metadata"], "resourceVersion": str(next(VERSIONS))}}
-
-
-class Api:
-    """Stores what is written; reads only ConfigMaps."""
-
-    manager = "fedward-hub"
-
-    def __init__(self):
-        self.writes, self.status = [], {}
-
-    async def apply(self, kind, manifest, **_):
-        self.writes.append((kind, manifest))
-        return stored(manifest)
-
-    async def patch(self, _kind, namespace, name, changes):
-        """Answer with an outdated version, because tests put objects into the caches themselves."""
-        return {"metadata": {"namespace": namespace, "name": name, "resourceVersion": "0", **changes["metadata"]}}
-
-    async def apply_status(self, _kind, _about, status):
-        self.status = status
-
-    async def create_if_missing(self, *_):
-        pass
-
-    async def find(self, kind, _namespace, name):
-        found = [
-            manifest for written, manifest in self.writes if (written, manifest["metadata"]["name"]) == (kind, name)
-        ]
-        return stored(found[-1]) if found else None
-
-    async def get(self, kind, namespace, name):
-        return await self.find(kind, namespace, name) or {"data": {"plan.json": "{}"}}
-
-
-class NoAggregators:
-    """Connections to aggregators that do not run."""
-
-    def progress(self, *_):
-        return None
-
-    def observe(self, *_):
-        pass
-
-    disconnect = forget = observe
-
-
-class Hub:
-    """A reconciler at a time that tests set."""
-
-    def __init__(self, api=None):
-        self.now, self.api = NOON, api or Api()
-        self.caches = HubCaches(lambda _: None, lambda _: None, lambda _: None, lambda: self.now)
-        clock = lambda: self.now.timestamp()  # noqa: E731
-        writer = StatusWriter(self.api, kinds.FEDERATED_JOB, self.caches.jobs, lambda: False, clock)
-        self.reconciler = HubReconciler(
-            self.api, self.caches, NoAggregators(), None, SETTINGS, lambda: self.now, writer
-        )
-
-    def put(self, wanted, status):
-        """Change the job as the API server reports it."""
-        document = wanted.model_dump(mode="json", by_alias=True, exclude_unset=True)
-        metadata = {"namespace": KEY[0], "name": KEY[1], "uid": UID}
-        self.caches.jobs.put(stored({"metadata": metadata, "spec": document, "status": status}))
 
 
 @pytest.fixture
@@ -145,31 +72,6 @@ async def test_a_suspended_job_keeps_its_aggregator_until_its_volume_records_how
         again_s = await hub.reconciler.reconcile(KEY)
         assert (("deleted", kinds.JOB) in hub.api.writes) == hub.api.may_patch_claims
         assert again_s or hub.api.may_patch_claims
-
-
-def join(hub, site, published=None, gpus=0, version="", cpu_fallback=None):
-    """Add a site whose last heartbeat is long ago, so that jobs are planned and then wait."""
-    annotations = {"fedward.io/offer": json.dumps({"gpus": gpus, "version": version})}
-    if cpu_fallback is not None:
-        annotations["fedward.io/cpu-fallback"] = json.dumps(cpu_fallback)
-    if published is not None:
-        annotations["fedward.io/statistics"] = json.dumps(published)
-    metadata = {"namespace": f"fedward-site-{site}", "name": "fedward-site", "annotations": annotations}
-    hub.caches.sites.put(stored({"metadata": {"name": site}, "spec": {}}))
-    hub.caches.heartbeats.put(stored({"metadata": metadata, "spec": {"renewTime": "2020-01-01T00:00:00Z"}}))
-
-
-def sharing(found):
-    return {"brats": {"statistics": pack_statistics(found)}}
-
-
-async def settle(hub, wanted):
-    """Reconcile until the status is written, and return the stored plans."""
-    for _ in range(3):
-        hub.put(wanted, hub.api.status)
-        hub.now += timedelta(seconds=20)
-        await hub.reconciler.reconcile(KEY)
-    return [manifest["data"]["plan.json"] for kind, manifest in hub.api.writes if kind is kinds.CONFIG_MAP]
 
 
 AUTOMATIC = {"model": {"auto": {}}, "rounds": {}}

@@ -8,6 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from tests.unit.operator.hub.factories import (
+    REFUSED,
+    RUNNING,
     SITES,
     SimulatedJob,
     aggregator,
@@ -27,8 +29,6 @@ from fedward_operator.hub.decide import Stage, build_status, decide
 from fedward_operator.pods import Problem
 from fedward_protocol.wire import federation_pb2 as pb
 
-RUNNING = {"aggregator": aggregator(), "pods": [pod()], "site_jobs": site_jobs(), "progress": progress()}
-REFUSED = site_job("east", state="Refused", reason="DatasetUnknown", message="no brats here")
 NO_GPU = site_job("east", state="GpuUnschedulable", reason="GpuUnschedulable", message="2 Insufficient amd.com/gpu")
 
 

@@ -5,11 +5,12 @@ from datetime import UTC, datetime
 
 import pytest
 from tests.unit.autoconfig import factories
-from tests.unit.autoconfig.classification.test_classification import plan_for
-from tests.unit.autoconfig.test_unequal_sites import hospital
-from tests.unit.operator.hub.test_reconciler import SITES, Hub, join, settle, spec
+from tests.unit.autoconfig.classification.factories import plan_for
+from tests.unit.autoconfig.study_sizes import hospital
+from tests.unit.operator.hub.factories import SITES, spec
+from tests.unit.operator.hub.simulated_hub import Hub, join, settle
 from tests.unit.operator.made_up_statistics import statistics
-from tests.unit.operator.site.test_sharing import sharing
+from tests.unit.operator.site.policies import sharing
 
 from fedward_operator.api.policy import SharedDataset
 from fedward_operator.api.site import FederatedSiteStatus

@@ -7,8 +7,7 @@ from datetime import timedelta
 import pytest
 from tests.unit.operator.made_up_statistics import statistics
 from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource, stored
-from tests.unit.operator.site.test_sharing import COUNTS
-from tests.unit.operator.site.test_terms import Gateway
+from tests.unit.operator.site.policies import COUNTS, Gateway
 
 from fedward_operator import naming
 from fedward_operator.conditions import ConditionState, StatusWriter, show_time

@@ -1,20 +1,15 @@
 """When datasets are inspected, and what is reported about them."""
 
 from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource, stored
+from tests.unit.operator.site.conftest import VOLUME, Api, policy, resource, stored
+from tests.unit.operator.site.inspections import BASIS, BRATS, at, job, pod, reconcile, seen
 
 from fedward_operator.api.policy import Dataset, InspectedDataset, LastStatistics, SitePolicySpec
-from fedward_operator.conditions import ConditionState, StatusWriter, show_time
-from fedward_operator.kube.kinds import SITE_POLICY
-from fedward_operator.pods import JobView, view_pod
 from fedward_operator.site.inspection import (
-    ObservedDatasets,
-    PolicyReconciler,
     basis_of,
     datasets_condition,
     decide,
@@ -24,13 +19,7 @@ from fedward_operator.site.membership import offer_of
 from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem, Report
 from fedward_protocol.datasets.split_sizes import DeclaredSplit
 
-BRATS = Dataset.model_validate({"name": "brats", "volume": VOLUME})
-BASIS = basis_of(BRATS, "")
 REPORT = Inspection(cases=120, labelled=118, complete=115, problems={Problem.LABEL_MISSING: 2})
-
-
-def at(**ago):
-    return show_time(NOW - timedelta(**ago))
 
 
 def counted(**ago):
@@ -41,29 +30,9 @@ def failed(**ago):
     return InspectedDataset(name="brats", basis=BASIS, reason="DatasetEmpty", message="no", inspected_at=at(**ago))
 
 
-def job(basis=BASIS, ended=None, failure=None, created=10):
-    is_complete = ended is not None and failure is None
-    return JobView(
-        *("fedward", "inspection", "j1", "", ("", ""), 0, is_complete, failure, False, basis),
-        created=at(seconds=created),
-        ended_at=ended,
-    )
-
-
-def pod(report="", phase="Running", **status):
-    metadata = {"name": "p", "uid": "p", "creationTimestamp": at(seconds=9)}
-    return replace(view_pod({"metadata": metadata, "status": {"phase": phase, **status}}), owner="j1", report=report)
-
-
 def crashed(reason="Error", code=1):
     state = {"state": {"terminated": {"reason": reason, "exitCode": code, "message": ""}}}
     return pod(phase="Failed", containerStatuses=[state])
-
-
-def seen(before=(), jobs=(), pods=(), datasets=(BRATS,), inspect="", not_created=None, in_use=()):
-    results = {each.name: each for each in before}
-    refusals = {"j1": not_created} if not_created else {}
-    return ObservedDatasets(datasets, inspect, results, jobs, {"j1": pods}, refusals, frozenset(in_use), NOW)
 
 
 @pytest.mark.parametrize(
@@ -190,16 +159,6 @@ def test_one_condition_summarises_all_datasets(results, holds, reason, message):
     condition = datasets_condition(results)
     assert (condition.holds, condition.reason) == (holds, reason)
     assert condition.message.startswith(message)
-
-
-async def reconcile(name, api, caches, **options):
-    """Reconcile twice: the first time, the status may be delayed."""
-    clock = iter(range(0, 10**6, 100)).__next__
-    writer = StatusWriter(api, SITE_POLICY, caches.policies, lambda: False, clock)
-    connection = ConditionState("Connected", True, "Connected")
-    reconciler = PolicyReconciler(api, caches, SETTINGS, lambda: connection, lambda: NOW, writer, **options)
-    for _ in range(2):
-        await reconciler.reconcile(name)
 
 
 async def test_an_inspection_is_only_started_behind_its_network_policy(api, caches):

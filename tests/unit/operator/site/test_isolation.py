@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from tests.unit.operator.site.conftest import SETTINGS, Api, policy, resource, site_job, stored
-from tests.unit.operator.site.test_reconciler import reconciler, trainer
+from tests.unit.operator.site.observed_jobs import reconciler, trainer
 
 from fedward_operator.kube import kinds
 from fedward_operator.site import resources

@@ -6,55 +6,32 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.autoconfig import factories
-from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, plan_for, policy, resource, site_job, stored
+from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, plan_for, policy, resource, site_job, stored
+from tests.unit.operator.site.observed_jobs import COMPLETE, JOB, SEEN, reconciler, status_of, trainer
 
 from fedward_cli.study import demands
 from fedward_cli.study.subject import Subject
 from fedward_operator import naming
-from fedward_operator.api.policy import InspectedDataset, Volume
+from fedward_operator.api.policy import InspectedDataset
 from fedward_operator.api.turn import Turn
-from fedward_operator.conditions import StatusWriter
 from fedward_operator.diagnosis import diagnose
 from fedward_operator.kube.kinds import SITE_JOB
-from fedward_operator.pods import JobView, view_pod
-from fedward_operator.site.admission import Admitted, Pending, Rejected, approval_digest
+from fedward_operator.pods import view_pod
+from fedward_operator.site.admission import Pending, Rejected, approval_digest
 from fedward_operator.site.mirror import Mirror, status_for_hub
 from fedward_operator.site.reconciler import (
-    ObservedSiteJob,
-    SiteJobReconciler,
     SiteJobStage,
-    build_status,
     decide,
 )
 from fedward_protocol.datasets.statistics import DatasetSize
 from fedward_protocol.plan import Data, Training
-
-DIGEST = "a" * 64
-JOB = JobView("n", "t", "u", "o", ("", ""), 2, complete=False, failed=None, deleting=False, basis="")
-SEEN = ObservedSiteJob(
-    spec=site_job(attempt=2),
-    generation=4,
-    status={},
-    verdict=Admitted(Volume.model_validate(VOLUME), "image", seconds=60.0),
-    is_selected=True,
-    trainer=None,
-    pods=(),
-    not_created=None,
-    refused=None,
-    now=NOW,
-)
 
 
 def pod(phase="Running", ready=True):
     metadata = {"name": "p", "uid": "p", "labels": {"fedward.io/site-job": "o", "fedward.io/attempt": "2"}}
     conditions = [{"type": "Ready", "status": str(ready)}]
     return view_pod({"metadata": metadata, "status": {"phase": phase, "conditions": conditions}})
-
-
-def status_of(seen):
-    return build_status(seen, decide(seen), DIGEST, None)
 
 
 @pytest.mark.parametrize(
@@ -103,12 +80,6 @@ def test_only_reason_codes_of_a_training_program_leave_the_hospital(message, rea
     assert (failed["reason"], failed["message"]) == (reason, shown)
 
 
-def reconciler(api, caches):
-    clock = iter(range(0, 10**6, 100)).__next__
-    writer = StatusWriter(api, SITE_JOB, caches.site_jobs, lambda: False, clock)
-    return SiteJobReconciler(api, caches, Ed25519PrivateKey.generate(), SETTINGS, lambda: NOW, writer)
-
-
 async def test_a_trainer_is_only_started_behind_its_network_policy(api, caches):
     caches.policies.put(resource("policy", policy()))
     caches.site_jobs.put(resource("brain", site_job()))
@@ -117,21 +88,10 @@ async def test_a_trainer_is_only_started_behind_its_network_policy(api, caches):
     assert started == ([] if api.refused else ["NetworkPolicy", "Job"])
 
 
-def trainer(attempt, owner, **status):
-    """Return a trainer's Job as the API server does; its policy has not changed."""
-    labels = {"fedward.io/site-job": "brain", "fedward.io/attempt": str(attempt), "fedward.io/component": "trainer"}
-    owners = [SITE_JOB.owner_reference("brain", owner)]
-    metadata = {"namespace": "fedward", "name": f"brain-{attempt}", "labels": labels, "ownerReferences": owners}
-    return {**stored({"metadata": metadata}), "status": status}
-
-
 def trainer_pod(phase, metadata=None, **status):
     labels = {"fedward.io/site-job": "brain", "fedward.io/attempt": "1"}
     metadata = {"namespace": "fedward", "name": "brain-1-x", "labels": labels, **(metadata or {})}
     return stored({"metadata": metadata, "spec": {"nodeName": "gpu-7"}, "status": {"phase": phase, **status}})
-
-
-COMPLETE = {"conditions": [{"type": "Complete", "status": "True"}]}
 
 
 async def test_a_job_applied_again_does_not_end_with_the_trainer_of_the_deleted_one(caches):

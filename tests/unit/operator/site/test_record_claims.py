@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource, stored
-from tests.unit.operator.site.test_inspection import BASIS, BRATS, at, job, pod, reconcile, seen
+from tests.unit.operator.site.inspections import BASIS, BRATS, at, job, pod, reconcile, seen
 
 from fedward_operator import naming
 from fedward_operator.kube import kinds

@@ -5,10 +5,10 @@ from datetime import timedelta
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.unit.operator.site import test_inspection as inspections
+from tests.unit.operator.site import inspections
 from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, resource, site_job, stored
-from tests.unit.operator.site.test_reconciler import COMPLETE, reconciler, trainer
-from tests.unit.operator.site.test_terms import offering
+from tests.unit.operator.site.observed_jobs import COMPLETE, reconciler, trainer
+from tests.unit.operator.site.policies import offering
 
 from fedward_operator import naming
 from fedward_operator.conditions import StatusWriter

@@ -10,7 +10,8 @@ from hack.kube.waiting import wait_until
 from tests.unit.imaging.survey.sites import liver, site
 from tests.unit.node.trainer.brats_folders import brats
 from tests.unit.operator.made_up_statistics import statistics
-from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource
+from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, resource
+from tests.unit.operator.site.policies import COUNTS, sharing
 
 from fedward_node.trainer.inspection import write_report
 from fedward_operator.api.policy import InspectedDataset, SharedDataset
@@ -18,14 +19,7 @@ from fedward_operator.site import resources
 from fedward_operator.site.inspection import PolicyReconciler, basis_of
 from fedward_operator.site.sharing import shared_of
 from fedward_operator.site.views import view_inspection_pod, view_policy
-from fedward_protocol.datasets.inspection import Inspection, Report
-
-COUNTS = Inspection(cases=120, labelled=118, complete=115)
-
-
-def sharing(share="statistics", min_cases=5):
-    return policy(datasets=[{"name": "brats", "volume": VOLUME, "share": share}], privacy={"minCases": min_cases})
-
+from fedward_protocol.datasets.inspection import Report
 
 RESULT = InspectedDataset(
     name="brats",

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.operator.site.conftest import NOW, SETTINGS, VERSIONS, Api, plan_for, resource, site_job, stored
-from tests.unit.operator.site.test_terms import Gateway, offering
+from tests.unit.operator.site.policies import Gateway, offering
 
 from fedward_node.trainer.main import EXIT_NEEDS_APPROVAL
 from fedward_operator import conditions, naming

@@ -6,7 +6,7 @@ from typing import get_args, get_origin
 import pytest
 from pydantic import BaseModel
 from tests.unit.autoconfig import factories
-from tests.unit.autoconfig.classification import test_classification as classifiers
+from tests.unit.autoconfig.classification import factories as classifiers
 from tests.unit.operator.site.conftest import plan_for, resource, site_job
 
 from fedward_cli.study.differences import compare

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, plan_for, policy, resource, site_job
+from tests.unit.operator.site.policies import Gateway, offering
 
 from fedward_operator import naming
 from fedward_operator.api.policy import InspectedDataset, SharedDataset
@@ -24,10 +25,6 @@ from fedward_protocol.plan import DifferentialPrivacy, Rounds, Training
 from fedward_protocol.site_events import SiteEvent
 
 CLIP = {"name": "normClip", "maxNorm": 1}
-
-
-def offering(general=None, **terms):
-    return policy(datasets=[{"name": "brats", "volume": VOLUME, **terms}], **general or {})
 
 
 @pytest.mark.parametrize(
@@ -93,17 +90,6 @@ def test_counts_follow_the_datasets_own_terms():
 def test_a_policy_without_approval_or_min_cases_is_risky():
     assert [reason for reason, _ in risks(policy())] == ["ApprovalNotRequired", "NoMinCases"]
     assert not list(risks(offering({"approval": "manual"}, privacy={"minCases": 5})))
-
-
-class Gateway:
-    def __init__(self):
-        self.events = []
-        self.is_down = False
-
-    async def send(self, event):
-        if self.is_down:
-            raise ConnectionError
-        self.events.append(event)
 
 
 def seen(reason, second, approver=None, decliner=""):

@@ -1,6 +1,6 @@
 import numpy as np
 import pytest
-from tests.unit.server.test_screening import Rounds
+from tests.unit.server.screened_rounds import Rounds
 
 from fedward_protocol.plan import FedAvg, FedAvgM, Training
 from fedward_protocol.tensors import read_tensors

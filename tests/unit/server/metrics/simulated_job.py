@@ -75,3 +75,8 @@ class SimulatedJob:
 
     def sample(self, name, **labels):
         return self.metrics.registry.get_sample_value(f"fedward_aggregator_{name}", OWNER | labels)
+
+
+def release(**fields):
+    given = {"filters": ("gaussianNoise",), "epsilon": 1.5, "delta": 1e-5, "spent_epsilon": 4.5, "meaningful": True}
+    return events.Release(**(given | {"nbytes_in": 10, "filter_seconds": 3.0} | fields))

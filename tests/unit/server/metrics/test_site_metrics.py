@@ -6,17 +6,11 @@ import threading
 
 import pytest
 from prometheus_client import generate_latest
-from tests.unit.server.metrics.simulated_job import SimulatedJob
+from tests.unit.server.metrics.simulated_job import SimulatedJob, release
 
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import events
-
-
-def release(**fields):
-    given = {"filters": ("gaussianNoise",), "epsilon": 1.5, "delta": 1e-5, "spent_epsilon": 4.5, "meaningful": True}
-    return events.Release(**(given | {"nbytes_in": 10, "filter_seconds": 3.0} | fields))
 
 
 def test_a_site_that_missed_a_round_lags_and_has_no_share():

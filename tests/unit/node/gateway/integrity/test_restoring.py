@@ -1,6 +1,5 @@
 """After a damage or a restore, a gateway sends nothing until `fedward audit` has put it right."""
 
-import hashlib
 import json
 import shutil
 import sqlite3
@@ -9,86 +8,24 @@ from datetime import UTC, datetime
 
 import pytest
 from tests.unit.node.factories import DAY, FEDERATION, SITE, refusal_of
-from tests.unit.node.gateway.calls.test_delivery import WEIGHTS, files
-from tests.unit.node.gateway.storage.test_erasure import KEY, have_fingerprints, keep_cohort, store_job
+from tests.unit.node.gateway.calls.deliveries import WEIGHTS, files
+from tests.unit.node.gateway.integrity.pods import ANN, BUDGET, Pod
+from tests.unit.node.gateway.storage.cohorts import KEY, have_fingerprints, keep_cohort, store_job
 
 from fedward_cli.study.audit_summary import Summary
 from fedward_cli.study.patients import Answer
 from fedward_node.gateway import maintenance
 from fedward_node.gateway.audit_log.audit import AuditLog, read_records, verify
 from fedward_node.gateway.audit_log.log_copies import digest_log
-from fedward_node.gateway.integrity.guarded_log import GuardedLog, Paths, paused_gateway
+from fedward_node.gateway.integrity.guarded_log import paused_gateway
 from fedward_node.gateway.integrity.policies import Policies
 from fedward_node.gateway.records import copies_of, uses_of
-from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_protocol.datasets.cohort import pseudonym
-from fedward_protocol.job_token import Budget, PatientBudget
+from fedward_protocol.job_token import Budget
 from fedward_protocol.pki import Authority, Identity
 from fedward_protocol.plan import GaussianNoise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.site_events import COHORT_KEY_ID, LOG_BEGUN, RESTORED, SiteEvent
-
-ANN = {"by": "ann", "reason": "a test"}
-BUDGET = PatientBudget(epsilon=8, delta=1e-4)
-
-
-class Pod:
-    """A gateway's volumes, and its log."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.paths = Paths(folder / "gateway", folder / "audit", folder / "tls", folder / "operator.pub")
-        self.paths.operator_key.write_text("the first key")
-        (folder / COHORT_KEY_ID).write_text("the first cohort key")
-        self.log = None
-
-    def restart(self):
-        """Start the gateway anew, and return why it sends nothing."""
-        if self.log:
-            self.log.close()
-        self.log = GuardedLog(self.paths, lambda _: None)
-        self.log.refresh()
-        if self.log.obstacle is None:
-            PendingRecords(self.paths.state).flush(self.log.append)
-        return self.log.obstacle
-
-    def spend(self, job, epsilon, dataset="liver"):
-        digest = hashlib.sha256(job.encode()).hexdigest()
-        ledger = self.paths.ledger()
-        ledger.charge_reported(dataset, (job, 1, digest), epsilon, 1e-5, BUDGET)
-        ledger.charge(dataset, f"{job}/1/1/{digest}/{digest}", None, None)
-        facts = {"job": job, "job_uid": job, "attempt": 1, "round": 1, "digest": digest, "nbytes": 1}
-        loss = {"reported_epsilon": epsilon, "reported_delta": 1e-5, "reported_spent_epsilon": ledger.reported(dataset)}
-        self.log.append("update", facts | loss | {"dataset": dataset})
-
-    def copy(self, volume, name):
-        return shutil.copytree(getattr(self.paths, volume), self.folder / name)
-
-    def put_back(self, volume, backup=None):
-        self.log.close()
-        shutil.rmtree(path := getattr(self.paths, volume))
-        shutil.copytree(backup, path) if backup else path.mkdir()
-
-    def settle(self, *copies, accept_loss=False, **successors):
-        self.log.close()
-        try:
-            return maintenance.settle(self.paths, copies, successors, ANN, accept_loss=accept_loss)
-        finally:
-            self.restart()
-
-    def archive(self, name):
-        self.log.close()
-        copy = self.copy("audit", name)
-        maintenance.begin_chain(self.paths, digest_log(copy), ANN)
-        self.restart()
-        return copy
-
-    def damage(self, old, new):
-        (path,) = self.paths.audit.glob("*.jsonl")
-        path.write_bytes(path.read_bytes().replace(old, new, 1))
-
-    def spent(self, dataset="liver"):
-        return self.paths.ledger().reported(dataset)
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 from tests.unit.node.factories import refusal_of
-from tests.unit.node.gateway.scores.test_evaluations import answer, leaving
+from tests.unit.node.gateway.scores.evaluation_calls import answer, leaving
 
 from fedward_node.gateway.scores.confusion_matrix import with_released_mistakes
 from fedward_protocol.job_token import EvaluationLimits

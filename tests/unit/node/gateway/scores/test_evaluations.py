@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 from tests.unit.node.factories import SITE, refusal_of
+from tests.unit.node.gateway.scores.evaluation_calls import answer, leaving
 
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.job_token import EvaluationLimits
@@ -13,7 +14,6 @@ from fedward_protocol.scores.estimates.means import Moments, summarise
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
-MEANS = {name: pb.MeanMetric(sum=3, count=6) for name in ("auc", "dice", "hd95")}
 SIX = summarise([0, 1, 0, 1, 0, 1])
 BINARY = histograms(np.linspace(0.1, 0.9, 24), np.arange(24) % 2)
 
@@ -25,25 +25,6 @@ async def study(site):
         update={"data": Data(dataset="brats", test_fraction=0.2), "evaluation": evaluation}
     )
     return site
-
-
-async def answer(site, summaries, *, asked=True, test=True, digest=bytes(32), means=MEANS, **token):
-    call = await site.connect(site.hello(training_cases=50), **token)
-    await site.hub.receive("hello")
-    site.hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=pb.ModelRef(digest=digest), test=asked)))
-    await call.read()
-    evaluation = pb.Evaluation(model_digest=digest, metrics=means, summaries=summaries.message(), test=test)
-    await call.write(pb.SiteMessage(evaluation=evaluation))
-    return call
-
-
-async def leaving(site, summaries, **options):
-    """Return the evaluation that the hub receives, or None."""
-    call = await answer(site, summaries, **options)
-    await call.write(pb.SiteMessage(heartbeat=pb.Heartbeat()))
-    message = await site.hub.received.get()
-    call.cancel()
-    return message.evaluation if message.HasField("evaluation") else None
 
 
 async def test_sums_need_enough_patients_however_many_cases_they_have(study):

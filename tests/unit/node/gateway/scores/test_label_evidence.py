@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.unit.node.gateway.scores.test_evaluations import leaving
+from tests.unit.node.gateway.scores.evaluation_calls import leaving
 
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence

@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from tests.unit.protocol.test_encodings import normal, pack
+from tests.unit.protocol.encoded_updates import normal, pack
 
 from fedward_node.gateway.updates.filters import filter_update
 from fedward_protocol.encodings.updates import open_update

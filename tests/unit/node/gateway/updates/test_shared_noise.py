@@ -5,25 +5,24 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 from tests.unit.node.factories import SITE
-from tests.unit.node.gateway.updates.test_masking import PLAN, SAMPLES, SITES, Connected, Round, Step
+from tests.unit.node.gateway.updates.secure_rounds import (
+    BOUND,
+    CAP,
+    MULTIPLIER,
+    PLAN,
+    SAMPLES,
+    SHARED,
+    SITES,
+    SIZE,
+    Connected,
+    Round,
+    Step,
+)
 
-from fedward_protocol.plan import DifferentialPrivacy, Model, NormClip, Optimizer, Rounds, SharedNoise, Training
+from fedward_protocol.plan import NormClip
 from fedward_protocol.privacy.site_noise import site_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
-
-MULTIPLIER, BOUND, CAP, SIZE = 6.0, 0.5, 100, 200_003
-SHARED = PLAN.model_copy(
-    update={
-        "model": Model(task="classification"),
-        "rounds": Rounds(count=1, quorum=4, deadline_s=60, grace_s=0),
-        "training": Training(
-            weight_cap=CAP,
-            optimizer=Optimizer(lr=1),
-            differential_privacy=DifferentialPrivacy(noise_multiplier=MULTIPLIER, shared_noise=SharedNoise()),
-        ),
-    }
-)
 
 
 class NoisyRound(Round):
