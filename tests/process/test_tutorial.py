@@ -55,12 +55,28 @@ def write_decathlon(folder, count):
 
 
 @pytest.mark.usefixtures("segmentation_server")
-def test_the_first_tutorial_leads_to_a_mask_for_each_new_picture(tmp_path):
+def test_the_first_tutorial_and_the_readmes_python_give_the_same_masks(tmp_path):
     headings = [each for each in tutorials.sections(tutorials.text("first-model.md")) if each != MRI]
 
     follow("first-model.md", headings, tmp_path, SHORT)
 
-    assert len(list(tmp_path.glob("out/masks/*.png"))) == 4
+    masks = {path.name: path.read_bytes() for path in tmp_path.glob("out/masks/*.png")}
+    assert len(masks) == 4
+
+    (creation,) = tutorials.commands("first-model.md", "Create example data")
+    assert creation in tutorials.text("../README.md", "Try it")
+    (code,) = tutorials.blocks("python", "../README.md")
+    # The README describes the tutorial's job, so in that job's folder it needs no second training.
+    as_printed = 'rounds=6, out="out/model"'
+    assert as_printed in code
+    code = code.replace(as_printed, 'rounds=1, settings={"training.localSteps": 2}, out="out/lesions"')
+    variables = {}
+
+    with contextlib.chdir(tmp_path):
+        exec(code, variables)
+
+    assert {path.name: path.read_bytes() for path in tmp_path.glob("out/predictions/*.png")} == masks
+    assert "Test Dice" in str(variables["run"])
 
 
 @pytest.mark.thorough
