@@ -8,7 +8,7 @@ from tests.process.patient_traces import files_naming
 MANUAL = Path(__file__).parents[2] / "docs/how-to/approving.md"
 PATTERNS = {
     "trainer": {
-        "prepared cases": ["cases/*", "program/features.db*"],
+        "preprocessed cases": ["cases/*", "program/features.db*"],
         "results of cases": [
             "scores/*",
             "cases.csv",
