@@ -299,7 +299,9 @@ def _explain(error: Any, kind: type[BaseModel]) -> str:
 def _unknown_choice(name: str, known: Sequence[str]) -> str:
     """Explain that `name` is none of the `known` aggregation rules or filters."""
     if "FedAvg" in known and (setting := _METHODS_OF_SITES.get(name.lower())):
-        return f"{name} is FedAvg with a change at the sites, and no rule of its own; its setting is `{setting}`"
+        return (
+            f"{name} is FedAvg with a change at the sites, not a separate aggregation rule; its setting is `{setting}`"
+        )
     return f"unknown choice {name!r}{_suggestion(name, known)}; known: {', '.join(known)}"
 
 

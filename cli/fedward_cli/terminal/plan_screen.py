@@ -111,7 +111,7 @@ def _rows(plan: Mapping[str, Any], choices: Sequence[Choice], given: Mapping[str
         if field == "data.validationFraction":
             if set(plan["sites"]) <= set(_read(plan, "evaluation.externalSites") or ()):
                 continue  # all cases are tested
-            reason += "; a site's own split comes first"
+            reason += "; a site's own split takes precedence"
         is_repeated = reason == previous and reason not in (_GIVEN, _DEFAULT)
         yield label, _value(field, value, plan), "as above" if is_repeated else reason
         previous = reason
@@ -170,13 +170,13 @@ def _estimates(document: Mapping[str, Any]) -> Iterator[str]:
         yield f"estimated duration: {duration}"
     sites = document.get("estimatedSites", ())
     if megabytes := max((site.get("trafficMegabytes", 0) for site in sites), default=0):
-        yield f"estimated traffic: up to {megabytes:,} MB at a site"
+        yield f"estimated traffic: up to {megabytes:,} MB per site"
     if gib := max((site.get("diskGibibytes", 0) for site in sites), default=0):
-        yield f"estimated disk space: up to {gib:,} Gi at a site"
+        yield f"estimated disk space: up to {gib:,} Gi per site"
     if traffic := document.get("traffic"):
         each = f"{traffic['uploadPerSiteAndRound']} up, {traffic['downloadPerSiteAndRound']} down"
-        in_rounds = f"; per site and round {each}" if document["plan"]["rounds"]["count"] else ""
-        yield f"estimated traffic: {traffic['wholeJob']} in all{in_rounds}"
+        in_rounds = f"; {each} per site and round" if document["plan"]["rounds"]["count"] else ""
+        yield f"estimated traffic: {traffic['wholeJob']} in total{in_rounds}"
         if warning := traffic.get("warning"):
             yield f"warning: {warning}"
 

@@ -36,7 +36,7 @@ def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], finding
     is_flat = [1 in each.grid.shape for each in (file, reference)]
     if sum(is_flat) == 1 and not file.segments:
         raise unreadable(
-            f"{names[is_flat.index(True)]} is no 3D image, unlike the rest of its case", "export all slices"
+            f"{names[is_flat.index(True)]} is not a 3D image, unlike the rest of its case", "export all slices"
         )
     raise RefusedError(Reason.AFFINE_MISMATCH, *_explain(file, reference, *names))
 
@@ -166,5 +166,5 @@ def _explain(file: ImageFile, reference: ImageFile, name: str, other: str) -> tu
     apart = distance(affine, reference.grid.affine, wanted)
     return (
         f"{name} and {other} lie {apart:.1f} mm apart",
-        "copy the affine if they fit voxel by voxel, else register them",
+        "if they match voxel by voxel, copy the affine; otherwise register them",
     )

@@ -34,7 +34,7 @@ def read_file(path: Path, labels: Set[int] | None = None) -> ImageFile:
     ending = formats.ending_of(path.name)
     if not ending:
         raise unreadable(
-            "a file has an unknown ending",
+            "a file has an unknown extension",
             "convert it to NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG, or for DICOM run `fedward data import`",
         )
     try:
@@ -44,16 +44,16 @@ def read_file(path: Path, labels: Set[int] | None = None) -> ImageFile:
     except VoxelSizeError as error:
         raise unreadable(str(error), "convert it again from its DICOM, or write the right size into both") from error
     except PermissionError as error:
-        raise unreadable("a file may not be read", "correct its permissions") from error
+        raise unreadable("permission to read a file was denied", "correct its permissions") from error
     except MemoryError as error:
         raise unreadable("a file does not fit into memory", "crop it, or allow more memory") from error
     except Exception as error:  # a damaged file makes its reader raise anything, with the file's name in it
         kind = "NIfTI" if ending in formats.NIFTI else ending
-        cause = f"a file is cut short, damaged or no {kind} image ({type(error).__name__})"
+        cause = f"a file is truncated, damaged or not a valid {kind} image ({type(error).__name__})"
         remedy = "copy or export it again"
         raise unreadable(cause, remedy) from error
     if file.values.dtype.kind not in "biuf":
-        raise unreadable("a file holds no real numbers", "of complex values, save the magnitude")
+        raise unreadable("a file holds no real numbers", "for complex values, save the magnitude")
     if not is_invertible(file.grid.affine):
         raise unreadable("a file's header gives its voxels no size or direction", "export it again")
     return file

@@ -131,7 +131,7 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
         if name in expected and not any(case.measurement.voxels[index] for case in cases)
     ]
     if absent:
-        message = f"declared labels do not occur in any case: {listed(absent)}"
+        message = f"no case has these declared labels: {listed(absent)}"
         remedy = (
             'If these structures are visible but not annotated, list them under "undrawn" in dataset.json. '
             "Otherwise the model learns to miss them."

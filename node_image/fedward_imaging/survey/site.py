@@ -72,7 +72,7 @@ _REMEDIES: dict[str, str] = {
     Problem.LABEL_MISSING: "Add the label map, or move the case out of the dataset.",
     Problem.LABEL_CONVENTION: "Declare every value in dataset.json, or correct the label map.",
     Problem.MODALITY_MISSING: "Add the image, or leave the channel out of data.modalities.",
-    Problem.AFFINE_MISMATCH: "Export the images and the label map on one grid.",
+    Problem.AFFINE_MISMATCH: "Export the images and the label map on the same voxel grid.",
     Problem.FOLDER_UNREADABLE: "Check permissions and links; cases in these folders are left out.",
 }
 _OTHER_REMEDY = "Copy or export the case again, or move it out of the dataset."
@@ -361,7 +361,8 @@ def _withheld_names(folder: Folder, statistics: Statistics | None) -> tuple[Noti
     return notice_about(
         sorted({case for name in withheld for case in folder.named_by[name]}),
         NoticeCode.LABEL_NAME_WITHHELD,
-        "masks or segments of few patients are left out of the statistics, because their name may be a patient's",
+        "masks or segments that only a few patients have are left out of the statistics, because their names may "
+        "identify a patient",
         'Rename or remove them. If they are a rare label, declare it under "labels" in dataset.json.',
     )
 

@@ -88,7 +88,7 @@ def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> tup
             for case, name in zip(folder.cases, names, strict=True)
         ]
     elif description.lists_cases and not description.class_folders:
-        cause = "nothing gives the classes"
+        cause = "no class labels were found"
         remedy = f'write {{class}} in "scanPath", or add a {TABLE} with "image" and "{target}"'
         raise RefusedError(Reason.LABEL_MISSING, cause, remedy)
     else:

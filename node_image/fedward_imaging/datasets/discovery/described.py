@@ -233,8 +233,8 @@ def _missed_mask_notices(
     return notice_about(
         [text for text in others if stem_of(text) not in stems and is_missed(text)],
         NoticeCode.FILES_UNUSED,
-        'files are left out, because they differ from "maskPath" in their ending or letter case',
-        "If they are masks, end the pattern with .* for any ending, or give a list of patterns.",
+        'files are left out, because they differ from "maskPath" in their extension or letter case',
+        "If they are masks, end the pattern with .* for any extension, or give a list of patterns.",
     )
 
 

@@ -221,8 +221,8 @@ def _refuse_task_numbers(images: Sequence[Path], pairing: _Pairing | None) -> No
     """
     masks = [mask for scan, mask in pairing.links if "task" not in scan.name.lower()] if pairing else images
     if any(_OF_LABEL_STUDIO.match(path.name) for path in masks):
-        cause = "the masks are named after tasks of Label Studio, whose numbers are not those of the pictures"
-        advice = "look up each task's picture in Label Studio's JSON or CSV export. Then "
+        cause = "the masks are named after Label Studio tasks, whose numbers do not match those of the images"
+        advice = "look up each task's image in Label Studio's JSON or CSV export. Then "
         raise UndescribedError(cause, lambda: [WRITE_TABLE], advice)
 
 

@@ -186,7 +186,7 @@ def _training_stems(files: _Files) -> list[str]:
     stems = {stem for stem, path in found if same_format(ending_of(path.name), ending or NIFTI[0])}
     if found and ending and not stems:
         kinds = count_kinds(path for _, path in found)
-        raise invalid(f'has the "file_ending" {ending}, but imagesTr holds {kinds}', "correct it")
+        raise invalid(f'has the "file_ending" {ending}, but imagesTr contains {kinds}', "correct it")
     return _case_stems(files, list(stems or dict(found)))
 
 
@@ -320,7 +320,9 @@ def _reader_notices(document: dict[str, Any]) -> list[Notice]:
     reader = document.get("overwrite_image_reader_writer")
     if not reader or _NNUNET_READERS.fullmatch(str(reader)):
         return []
-    message = '"overwrite_image_reader_writer" names a custom reader, which is not run; files are read by their ending'
+    message = (
+        '"overwrite_image_reader_writer" names a custom reader, which is not run; files are read by their extension'
+    )
     remedy = "If that reader changes values or axes, convert the files with it. Then remove the field."
     return [Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy)]
 
@@ -335,6 +337,6 @@ def _unused_notices(files: _Files, cases: list[Case]) -> tuple[Notice, ...]:
     return notice_about(
         unused,
         NoticeCode.FILES_UNUSED,
-        "files in imagesTr or labelsTr belong to no case",
+        "files in imagesTr or labelsTr do not belong to any case",
         'Check their names against the lists, channels and "file_ending" of dataset.json.',
     )

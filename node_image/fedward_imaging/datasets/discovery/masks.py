@@ -59,7 +59,7 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
     notices = notice_about(
         [case.name for case, group in zip(cases, groups, strict=True) if len(group.images) > len(case.images)],
         NoticeCode.FILES_UNUSED,
-        "cases have images that are none of the dataset's channels",
+        "cases have images that match none of the dataset's channels",
         'Name each image after its channel, and list the channels under "channel_names" in a dataset.json.',
     )
     folder = Folder(MASKS_FORMAT, tuple(cases), channels, description.labels, notices=notices)
@@ -126,8 +126,8 @@ def check_masks(folder: Folder) -> Folder:
     notices = notice_about(
         [case.name for case in folder.cases if not known.issuperset(map(label_name, case.masks))],
         NoticeCode.FILES_UNUSED,
-        "cases have masks that are none of the dataset's labels",
-        'List all that are to be segmented under "labels" in dataset.json.',
+        "cases have masks that match none of the dataset's labels",
+        'List every structure to segment under "labels" in dataset.json.',
     )
     # A name that few cases have may be a patient's.
     rare = {name for name, holders in folder.named_by.items() if 2 * len(holders) <= len(folder.cases)}

@@ -59,7 +59,7 @@ def test_a_patient_of_the_test_list_is_not_trained_on(tmp_path):
         ({"training": entries(NAMES), "test": [".\\imagesTr\\case0.nii"]}, "also for validation or test"),
         ({"validation": entries(NAMES[:1]), "patientPattern": "case"}, "none left to train on"),
         ({"training": [{"label": "case0"}]}, "each case"),
-        ({"file_ending": ".png"}, "holds 6 .nii.gz"),
+        ({"file_ending": ".png"}, "contains 6 .nii.gz"),
         ({"file_ending": ".npy"}, "cannot be read"),
         ({"labels": {"liver": 1.5}}, "whole numbers"),
         ({"labels": {"liver": 70000}}, "whole numbers"),

@@ -72,7 +72,7 @@ def test_a_file_that_is_cut_short_is_refused(ending, compress, tmp_path):
     read_file(path)
     voxels = [path, *companions(path)][-1]
     voxels.write_bytes(voxels.read_bytes()[:-2000])
-    with pytest.raises(RefusedError, match="cut short") as refused:
+    with pytest.raises(RefusedError, match="truncated") as refused:
         read_file(path)
     assert "Smith" not in str(refused.value)
 
@@ -152,7 +152,7 @@ def memory_of_refusing(path, detail):
     return peak_memory(refuse)
 
 
-@pytest.mark.parametrize(("side", "detail"), [(800, "cut short"), (2000, "limit is 2,147,483,648")])
+@pytest.mark.parametrize(("side", "detail"), [(800, "truncated"), (2000, "limit is 2,147,483,648")])
 def test_an_oversized_header_takes_no_memory(side, detail, tmp_path):
     header = nibabel.Nifti1Header()
     header.set_data_shape((side,) * 3)

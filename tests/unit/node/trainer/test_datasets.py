@@ -63,13 +63,13 @@ SHIFTED = np.eye(4) + np.array([[0, 0, 0, 2]] + [[0] * 4] * 3)
 
 BAD = {
     "no label map": (lambda root: file(root, "seg").unlink(), Reason.LABEL_MISSING, "no label map"),
-    "label map cut short": (lambda root: cut(file(root, "seg")), Reason.CASE_UNREADABLE, "cut short"),
+    "label map cut short": (lambda root: cut(file(root, "seg")), Reason.CASE_UNREADABLE, "truncated"),
     "another label": (lambda root: rewrite(file(root, "seg"), mark(9, 17)), Reason.LABEL_CONVENTION, "label 9"),
     "fractions": (lambda root: rewrite(file(root, "seg"), mark(0.5)), Reason.CASE_UNREADABLE, "holds 0.5"),
     "no flair": (lambda root: file(root, "t2f").unlink(), Reason.MODALITY_MISSING, "no t2f"),
-    "image cut short": (lambda root: cut(file(root, "t1c")), Reason.CASE_UNREADABLE, "cut short"),
-    "a 2D label map": (lambda root: flatten(file(root, "seg")), Reason.CASE_UNREADABLE, "no 3D image"),
-    "a 2D image": (lambda root: flatten(file(root, "t1c")), Reason.CASE_UNREADABLE, "no 3D image"),
+    "image cut short": (lambda root: cut(file(root, "t1c")), Reason.CASE_UNREADABLE, "truncated"),
+    "a 2D label map": (lambda root: flatten(file(root, "seg")), Reason.CASE_UNREADABLE, "not a 3D image"),
+    "a 2D image": (lambda root: flatten(file(root, "t1c")), Reason.CASE_UNREADABLE, "not a 3D image"),
     "no NIfTI": (lambda root: file(root, "t1n").write_bytes(b"hello"), Reason.CASE_UNREADABLE, "no NIfTI"),
     "NaN": (lambda root: rewrite(file(root, "t1n"), lambda v: v * np.nan), Reason.CASE_UNREADABLE, "NaN"),
     "another shape": (lambda root: rewrite(file(root, "t2w"), lambda v: v[:-1]), Reason.AFFINE_MISMATCH, "resample"),

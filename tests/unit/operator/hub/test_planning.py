@@ -62,7 +62,7 @@ def test_an_impossible_job_is_refused_with_the_field_and_the_reason(wanted, expe
     assert str(error.value) == f"spec.{expected}"
 
 
-@pytest.mark.parametrize(("count", "problem"), [(2, "needs at least 3 sites"), (129, "takes 128 sites at most")])
+@pytest.mark.parametrize(("count", "problem"), [(2, "needs at least 3 sites"), (129, "supports 128 sites at most")])
 def test_secure_aggregation_needs_3_to_128_sites(count, problem):
     names = [f"site-{number}" for number in range(count)]
     with pytest.raises(UnresolvableError, match=problem):

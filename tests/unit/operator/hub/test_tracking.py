@@ -64,7 +64,7 @@ DONE = {"spec": WANTED, "aggregator": aggregator(complete=True)}
         (DONE, Tracker(True, refused=Problem("QuotaExceeded", "no more")), ("False", "QuotaExceeded"), "no more"),
         (DONE, Tracker(True), ("Unknown", "Logging"), "mlflow.example.org"),
         (DONE, Tracker(True, JOB), ("Unknown", "Logging"), "kubectl logs -n research job/glioma-tracker"),
-        (DONE, LOGGED, ("True", "Logged"), "everything"),
+        (DONE, LOGGED, ("True", "Logged"), "the whole run"),
         (
             DONE,
             Tracker(True, replace(JOB, failed=("DeadlineExceeded", "late"))),
