@@ -116,6 +116,17 @@ def pytest_collection_finish():
     gc.freeze()  # what was imported stays, and each collection in a test would scan it for a second
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish():
+    """Collect the garbage before a worker reports that it has finished.
+
+    Five seconds after the last report, execnet interrupts a worker that still runs. In that time pytest collects
+    twice, which takes longer on a busy machine, unless the remaining objects are frozen.
+    """
+    gc.collect()
+    gc.freeze()
+
+
 def reason_of(report):
     return report.longrepr[2].removeprefix("Skipped: ")
 

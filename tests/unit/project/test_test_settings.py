@@ -23,6 +23,18 @@ def test_many(number):
     warnings.warn(f"warning {number}")
     assert os.environ["CUDA_VISIBLE_DEVICES"] == "-1"
 """
+GARBAGE = """
+import gc
+
+class Cycle:
+    def __del__(self):
+        print("collected")
+
+def test_garbage():
+    gc.disable()
+    cycle = Cycle()
+    cycle.itself = cycle
+"""
 
 
 def printed_by(tests, folder, *options, **variables):
@@ -49,3 +61,9 @@ def test_a_brief_run_hides_the_gpu_and_prints_only_progress_and_totals(tmp_path)
 
     assert progress.startswith("10% 20% ")
     assert totals.startswith("200 passed, 200 warnings")
+
+
+def test_garbage_is_collected_before_the_session_ends_and_a_worker_may_be_interrupted(tmp_path):
+    printed = "\n".join(printed_by(GARBAGE, tmp_path, "-s"))
+
+    assert printed.index("collected") < printed.index("1 passed")
