@@ -20,10 +20,10 @@ from fedward_operator.metrics import Metrics, Sample, site_samples
 from fedward_operator.roles import now
 from fedward_operator.site.audit import AuditTrail, Backlog, gateway_sender
 from fedward_operator.site.cache import WATCHED, SiteCaches, SiteSettings
-from fedward_operator.site.inspection import PolicyReconciler
 from fedward_operator.site.membership import Membership, SecretStore, offer_of, signing_key
 from fedward_operator.site.mirror import Mirror
 from fedward_operator.site.network_policies import IsolationGuard, keep_network_policies
+from fedward_operator.site.policy_reconciler import PolicyReconciler
 from fedward_operator.site.reconciler import SiteJobReconciler
 from fedward_operator.site.sharing import published
 from fedward_protocol.datasets.cohort import KEY_FILE

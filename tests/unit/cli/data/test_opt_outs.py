@@ -17,7 +17,8 @@ from fedward_cli.local.request import Request
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
-from fedward_operator.site.inspection import decide, opt_outs_condition
+from fedward_operator.site.inspection import decide
+from fedward_operator.site.policy_status import opt_outs_condition
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE
 from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list

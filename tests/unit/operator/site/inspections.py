@@ -9,7 +9,8 @@ from fedward_operator.api.policy import Dataset
 from fedward_operator.conditions import ConditionState, StatusWriter, show_time
 from fedward_operator.kube.kinds import SITE_POLICY
 from fedward_operator.pods import JobView, view_pod
-from fedward_operator.site.inspection import ObservedDatasets, PolicyReconciler, basis_of
+from fedward_operator.site.inspection import ObservedDatasets, basis_of
+from fedward_operator.site.policy_reconciler import PolicyReconciler
 
 BRATS = Dataset.model_validate({"name": "brats", "volume": VOLUME})
 BASIS = basis_of(BRATS, "")

@@ -15,7 +15,8 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError
 from fedward_operator.site.audit import AuditTrail
 from fedward_operator.site.cache import SiteCaches
-from fedward_operator.site.inspection import PolicyReconciler, basis_of
+from fedward_operator.site.inspection import basis_of
+from fedward_operator.site.policy_reconciler import PolicyReconciler
 from fedward_operator.site.views import view_policy
 from fedward_protocol.datasets.inspection import Report
 

@@ -9,13 +9,9 @@ from tests.unit.operator.site.conftest import VOLUME, Api, policy, resource, sto
 from tests.unit.operator.site.inspections import BASIS, BRATS, at, job, pod, reconcile, seen
 
 from fedward_operator.api.policy import Dataset, InspectedDataset, LastStatistics, SitePolicySpec
-from fedward_operator.site.inspection import (
-    basis_of,
-    datasets_condition,
-    decide,
-    refused_result,
-)
+from fedward_operator.site.inspection import basis_of, decide, refused_result
 from fedward_operator.site.membership import offer_of
+from fedward_operator.site.policy_status import datasets_condition
 from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem, Report
 from fedward_protocol.datasets.split_sizes import DeclaredSplit
 

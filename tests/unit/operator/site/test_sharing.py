@@ -16,7 +16,8 @@ from tests.unit.operator.site.policies import COUNTS, sharing
 from fedward_node.trainer.inspection import write_report
 from fedward_operator.api.policy import InspectedDataset, SharedDataset
 from fedward_operator.site import resources
-from fedward_operator.site.inspection import PolicyReconciler, basis_of
+from fedward_operator.site.inspection import basis_of
+from fedward_operator.site.policy_reconciler import PolicyReconciler
 from fedward_operator.site.sharing import shared_of
 from fedward_operator.site.views import view_inspection_pod, view_policy
 from fedward_protocol.datasets.inspection import Report
