@@ -189,3 +189,4 @@ def test_classifiers_are_compared_by_their_auc_from_python(tmp_path):
         assert score.value == pytest.approx(roc_auc_score(*columns))
     assert pooled.difference == pytest.approx(pooled.value - federated.value)
     assert "AUC on 24 test patients" in str(comparison)
+    assert f">{comparison.scores[0].value:.3f}" in comparison._repr_html_()
