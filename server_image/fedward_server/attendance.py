@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import AsyncIterator
 from functools import partial
 
-from fedward_protocol.datasets.traits import known_traits
+from fedward_protocol.datasets.traits import Trait, known_traits
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, peer_issued_at, to_message
 from fedward_protocol.scores.summaries import Summaries
@@ -30,6 +31,8 @@ from fedward_server.messages import (
 )
 from fedward_server.state import JobState, Phase, Step
 
+_UP_TO_0_9 = re.compile(r"fedward 0\.\d\.")
+"""The gateways that do not state whether `minCases` applies. Importing the table of capabilities would take 0.2 s."""
 _LONGEST_TEXT = 200
 
 log = logging.getLogger(__name__)
@@ -164,6 +167,13 @@ class Attendance:
                 pass
 
 
+def _read_traits(hello: pb.Hello) -> tuple[str, ...]:
+    traits = set(hello.traits)
+    if _UP_TO_0_9.match(hello.software):
+        traits.add(Trait.MAY_WITHHOLD_SCORES)
+    return known_traits(traits)
+
+
 def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined | None:
     check_not_dismissed(hello.site, state)
     check_job(hello.job, state)
@@ -172,11 +182,15 @@ def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined |
         validation=hello.validation_cases,
         skipped=hello.skipped_cases,
         set_aside=hello.set_aside_cases,
-        traits=known_traits(hello.traits),
+        traits=_read_traits(hello),
     )
     site = state.sites[hello.site]
-    if site.cases is not None and cases == events.Cases(training=0, validation=0, skipped=0):
-        cases = site.cases  # a trainer that connects only to report its failure has counted nothing
+    has_counts = any((cases.training, cases.validation, cases.skipped, cases.set_aside))
+    has_read_data = has_counts or bool(set(cases.traits) - {Trait.MAY_WITHHOLD_SCORES})
+    if site.cases is not None and not has_read_data:
+        # A trainer that connects only to report its failure has counted nothing.
+        traits = known_traits({*site.cases.traits, *cases.traits})
+        cases = site.cases.model_copy(update={"traits": traits})
     if site.cases == cases and site.failure is None:
         return None
     return events.SiteJoined(at=now, site=hello.site, cases=cases, software=hello.software[:_LONGEST_TEXT])

@@ -453,7 +453,7 @@ def _has_scores(test: pb.Evaluation) -> bool:
     summaries = Summaries.read(test.summaries)
     has_means = any(mean.count for mean in test.metrics.values())
     has_histograms = any(each != Histogram() for each in summaries.histograms.values())
-    return has_means or has_histograms or bool(summaries.noisy)
+    return has_means or has_histograms or bool(summaries.noisy or summaries.rounded)
 
 
 def _held_out(plan: Plan, summaries: Mapping[str, pb.Summaries]) -> dict[str, Evidence]:

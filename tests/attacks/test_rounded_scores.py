@@ -78,3 +78,17 @@ async def test_no_rounded_sum_counts_a_few_patients_or_comes_from_the_trainer(si
     left = await released(site, sent, min_cases=5)
     assert "dice" in left.metrics
     assert not left.summaries.rounded
+
+
+async def test_the_mean_of_all_regions_does_not_round_one_patients_share_again(site):
+    async def with_share(own):
+        values = {"sensitivity_liver": [0.8, 0.8, 0.9, 0.9, 0.95], "sensitivity_tumour": [own, 1, 1, 1, 1]}
+        values["sensitivity"] = np.mean(list(values.values()), axis=0)
+        values |= dict.fromkeys(["dice", "dice_liver", "dice_tumour"], np.linspace(0.6, 0.9, 5))
+        single = fedward.per_case(values, cases=range(5), patients=range(5)).single
+        return await leaves(site, fedward.Scores(replace(single, drawn={"liver": [True] * 5, "tumour": [True] * 5})))
+
+    # The sum of all regions is below 4.5 only up to a share of 0.65, and that of the tumour is above 4.5 from 0.5.
+    left = await with_share(0.6)
+    assert left.summaries.rounded["sensitivity_tumour"].sum == 5
+    assert left == await with_share(0.9)

@@ -32,14 +32,22 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
     found: Evaluations = {split: {} for split in SPLITS}
     summaries = history.summaries(model.round)
     summaries |= {site: Summaries.read(each.summaries) for site, each in history.validation_of_best().items()}
+    asked = {record.site for record in history.records if record.evaluated_round == model.round}
+    are_counted = any(site.validation_cases for site in sites)
     for site in sites:
-        if site.metrics or site.name in summaries:
+        # A gateway reports too few validation cases as none.
+        is_too_small = are_counted and not site.validation_cases and not site.metrics
+        has_changed = site.name in history.withheld and not site.metrics
+        may_withhold = site.may_withhold and not (is_too_small or has_changed)
+        if site.metrics or site.name in summaries or (may_withhold and site.name in asked):
             own = summaries.get(site.name, Summaries())
-            found["validation"][site.name] = SiteEvaluation(site.metrics, own, site.validation_cases > 0)
+            found["validation"][site.name] = SiteEvaluation(site.metrics, own, site.validation_cases > 0, may_withhold)
         test = history.tests.get((site.name, model.digest))
         if test is not None:
             split: Split = "external" if site.is_external else "test"
-            found[split][site.name] = SiteEvaluation(means(test.metrics), Summaries.read(test.summaries))
+            own = Summaries.read(test.summaries)
+            may_withhold = site.may_withhold and WITHHELD not in test.metrics
+            found[split][site.name] = SiteEvaluation(means(test.metrics), own, may_withhold=may_withhold)
     return found
 
 
@@ -75,26 +83,19 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     for split, sites in found.items():
         yield from _incomplete_means(split, sites, regions)
         yield from _hidden_by_noise(split, sites) if plan.evaluation.noise else _unpooled(split, sites)
-    if not plan.model.is_built_in and _may_be_selected(found, has_unscored_sites=bool(unscored)):
-        yield Advice(
-            "a mean that leaves out a site can be biased, because a program's scores of 0 or 1 do not count towards "
-            "minCases, so a site can withhold its score where the model fails",
-            "report each site's own score, or hold out more patients",
-        )
 
 
 def _incomplete_means(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[str]:
-    if regions:
-        yield from _without_overall_figure(split, sites)
+    yield from _without_overall_figure(split, sites, regions)
     if lacking := _lacking(_averaged(sites, regions), regions, "finite value"):
         yield f"some means ({_SPLIT_NAMES[split]}) leave out {lacking}"
 
 
-def _without_overall_figure(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
-    """Yield the reasons why scores of a built-in segmentation are given only for single sites."""
+def _without_overall_figure(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[str]:
+    """Yield the reasons why scores are given only for single sites."""
     names = sorted({name for site in sites.values() for name in site.scored})
-    if withheld := [name for name in names if selective_sites(name, sites)]:
-        silent = sorted({site for name in withheld for site in selective_sites(name, sites)})
+    if withheld := [name for name in names if selective_sites(name, sites, regions)]:
+        silent = sorted({site for name in withheld for site in selective_sites(name, sites, regions)})
         yield (
             f"there is no overall {_listed(withheld)} ({_SPLIT_NAMES[split]}): whether {_listed(silent)} released "
             "a score may depend on the model's results, so the mean of the other sites could be biased"
@@ -111,19 +112,6 @@ def _without_overall_figure(split: Split, sites: Mapping[str, SiteEvaluation]) -
 def _has_other_definition(site: SiteEvaluation) -> bool:
     has_lesions = any(clinical_measure(name) in OF_LESIONS for name in site.scored)
     return has_lesions and site.summaries.lesion_definition != LESION_DEFINITION
-
-
-def _may_be_selected(found: Evaluations, *, has_unscored_sites: bool) -> bool:
-    """Return whether a site lacks a score that the program reports case by case at another site."""
-    for split, sites in found.items():
-        if any(site.summaries.histograms for site in sites.values()):
-            continue  # the labels decide about a classifier's scores
-        per_case = {name for site in sites.values() for name in site.summaries.moments}
-        if per_case and split == "validation" and has_unscored_sites:
-            return True
-        if any(per_case - site.metrics.keys() for site in sites.values()):
-            return True
-    return False
 
 
 def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
@@ -166,7 +154,7 @@ def _causes_of_empty_test(plan: Plan) -> str:
 
 
 def _is_empty(site: SiteEvaluation) -> bool:
-    return not (site.metrics or site.summaries.histograms or site.summaries.noisy)
+    return not (site.metrics or site.summaries.rounded or site.summaries.histograms or site.summaries.noisy)
 
 
 def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
@@ -189,8 +177,7 @@ def _averaged(sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> di
         return with_noise
     pooled = {AUC} if any(site.summaries.histograms for site in sites.values()) else set()
     averaged = {metric for site in sites.values() for metric in site.scored} - pooled
-    if regions:
-        averaged = {metric for metric in averaged if has_overall_figure(metric, sites)}
+    averaged = {metric for metric in averaged if has_overall_figure(metric, sites, regions)}
     return {name: site.scored & averaged for name, site in sites.items() if site.metrics}
 
 

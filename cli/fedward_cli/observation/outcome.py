@@ -35,6 +35,7 @@ from fedward_cli.records import (
 )
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
+from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.rounds import pooled_aucs
 from fedward_cli.records.scores import with_clinical_scores_last
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
@@ -105,6 +106,8 @@ def result_of(
     if regions:
         scores = with_clinical_scores_last(scores)
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
+    validated = evaluations.get("validation", {})
+    metrics = {name: value for name, value in metrics.items() if has_overall_figure(name, validated, regions)}
     if thresholds and scores:
         metrics = _with_delivered_accuracy(metrics, scores)
     missing = tuple(

@@ -12,7 +12,7 @@ from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY
 from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes, with_derived
 from fedward_cli.records.files import LARGEST
 from fedward_cli.records.metrics import OF_SITES, split_name
-from fedward_cli.records.overall_figures import has_overall_figure
+from fedward_cli.records.overall_figures import has_overall_figure, has_overall_gain
 from fedward_cli.records.result import Classification
 from fedward_cli.records.scores import (
     CALIBRATION_INTERCEPT,
@@ -83,7 +83,7 @@ class CombinedEvaluation:
         ]
 
     def _has_overall_figure(self, name: str) -> bool:
-        return not self._regions or has_overall_figure(name, self._sites)
+        return has_overall_figure(name, self._sites, self._regions)
 
     def _is_comparable(self, name: str, sites: Sequence[SiteEvaluation]) -> bool:
         """Return whether a metric can be compared between sites. A mean over different sets of regions cannot."""
@@ -149,6 +149,8 @@ class CombinedEvaluation:
             names.discard(ACCURACY)
         found += [self._mean(site, name, parts) for name in sorted(names)]
         gained = {name for part in parts for name, moments in part.summaries.gains.items() if _is_usable(moments)}
+        if not site:
+            gained = {name for name in gained if has_overall_gain(name, self._sites, self._regions)}
         if self._thresholds:
             gained.discard(ACCURACY)  # sites of version 0.3 compare it at 0.5
         return found + [self._gain(site, name, parts) for name in sorted(gained)]

@@ -28,5 +28,8 @@ def scores_of(result: Result) -> tuple[Score, ...]:
 
     if result.scores:
         return result.scores if result.has_derived_scores else of_earlier_release(result)
-    sites = {site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0) for site in result.sites}
+    sites = {
+        site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0, may_withhold=site.may_withhold)
+        for site in result.sites
+    }
     return tuple(CombinedEvaluation("validation", sites, result.regions, result.decision_rule).scores())

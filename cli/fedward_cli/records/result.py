@@ -110,6 +110,11 @@ class SiteResult(Record):
     unsuitable_scans: dict[str, Count] = Field(default={}, exclude_if=lambda value: not value)
     """By cause, the least number of an external site's patients whose scans may not suit the model."""
 
+    @property
+    def may_withhold(self) -> bool:
+        """Whether the site has a `minCases`, or is too old to state that."""
+        return Trait.MAY_WITHHOLD_SCORES in self.traits
+
 
 class ModelRecord(Record):
     """The delivered model; `round` is the number of rounds aggregated into it."""

@@ -13,11 +13,13 @@ class SiteEvaluation:
     """The metrics that a site sent for one split, with the sums and histograms for intervals and a pooled AUC.
 
     `states_cases` is whether the site reported its number of cases. If it did not, a count of 1 may be a placeholder.
+    `may_withhold` is whether `minCases` can be the reason for a missing score.
     """
 
     metrics: Metrics
     summaries: Summaries = field(default_factory=Summaries)
     states_cases: bool = False
+    may_withhold: bool = False
 
     def has_mean(self, name: str) -> bool:
         """Return whether the site released this metric for at least one case."""

@@ -1,4 +1,4 @@
-"""CombinedEvaluation the sites' test scores for subgroups of patients, such as those of one sex or one scanner."""
+"""Combine the sites' test scores for subgroups of patients, such as those of one sex or one scanner."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from operator import add
 from typing import Any
 
 from fedward_cli.records.combined_evaluation import SiteEvaluation
+from fedward_cli.records.overall_figures import may_select_subgroups
 from fedward_cli.records.scores import Split, SubgroupScore
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
@@ -28,18 +29,26 @@ _Figures = Iterator[dict[str, Any]]
 def subgroup_scores(
     plan: Plan, found: Mapping[Split, Mapping[str, SiteEvaluation]], thresholds: Mapping[str, float]
 ) -> Iterator[SubgroupScore]:
-    """Yield the scores of each subgroup of the plan, over the sites that have released it."""
+    """Yield the scores of each subgroup of the plan, over the sites that have released it.
+
+    A subgroup has no score if a site may have withheld it because of the model's results.
+    """
     classes = [each.key for each in scored_classes(plan.data.targets or ())]
     task = plan.model.built_in_task
     names = classes or ([task.default_metric] if task else [])
     for split in _TESTS:
         released: dict[tuple[str, str, str], dict[str, SubgroupSums]] = {}
+        selective = set()
         for site, evaluation in found.get(split, {}).items():
+            if may_select_subgroups(evaluation, plan.data.region_names):
+                selective.add(site)
             for sums in evaluation.summaries.subgroups:
                 released.setdefault((sums.column, sums.value, sums.name), {})[site] = sums
         for column, group in _groups(plan):
             for name in names:
                 by_site = released.get((column, group, name), {})
+                if selective - by_site.keys():
+                    continue
                 label = name if len(classes) > 1 else ""
                 figures = _of_class(by_site, thresholds.get(name)) if classes else _of_metric(name, by_site)
                 for fields in figures:
@@ -52,6 +61,8 @@ def missing_subgroups(plan: Plan, scores: Sequence[SubgroupScore]) -> Iterator[s
     missing = [f"{column} {group}" for column, group in _groups(plan) if (column, group) not in scored]
     if missing:
         too_few = "too few for the noise" if plan.evaluation.noise else "too few for minCases, also by difference"
+        if len(plan.data.regions or ()) > 1 and not plan.evaluation.noise:
+            too_few += "; with several regions, one such site can be enough, because the others' mean could be biased"
         yield (
             f"some subgroups have no score ({', '.join(missing)}): the sites' policies do not list the column, their "
             f"tables lack the value, or the test patients are {too_few}"

@@ -53,7 +53,7 @@ class JoinedFolds:
             rows += [(board.name(each.metric), each) for each in board.overall]
             for run in self._partition.runs:
                 rows.append((f"{board.name(metric)} in fold {run.fold.number}", _test_score(run, metric)))
-            if len(board.sites) > 1:
+            if board.shows_sites:
                 rows += [(f"{board.name(metric)} at {site}", board.get(site, metric)) for site in board.sites]
             if len(board.labels) > 1:
                 rows += [(board.name(metric, label), board.get("", metric, label)) for label in board.labels]
@@ -83,7 +83,7 @@ class JoinedFolds:
                 f"warning: The cross-validation lacks scores of {listed(withheld)}, so it may not cover every "
                 "patient. Use fewer folds if a fold has fewer patients of a class than minCases."
             )
-        if self._result.regions and (unjoined := self._without_overall_figure()):
+        if unjoined := self._without_overall_figure():
             yield (
                 f"The folds have no joint {listed(unjoined)}. A site withheld that score in a fold, so the mean of the "
                 "others could be biased, or the folds use different definitions of a lesion."
@@ -110,7 +110,7 @@ class JoinedFolds:
 
     def _without_overall_figure(self) -> list[str]:
         released = {name for part in self._parts.values() for name in part.scored}
-        return sorted(name for name in released if not has_overall_figure(name, self._parts))
+        return sorted(name for name in released if not has_overall_figure(name, self._parts, self._result.regions))
 
     def _is_whole(self, part: SiteEvaluation) -> bool:
         """Return whether a site has released the main scores of a fold, and for a classifier those of every class."""
@@ -144,7 +144,8 @@ def _released(run: FoldRun, site: str) -> SiteEvaluation:
     test = read_fold_test(run.folder, run.result, site)
     if test is None:
         raise NoPartitionError(f"the test of {site} is missing from {run.folder.run}; fetch or train {run.fold} again")
-    return SiteEvaluation(means(test.metrics), Summaries.read(test.summaries))
+    may_withhold = any(each.may_withhold for each in run.result.sites if each.name == site)
+    return SiteEvaluation(means(test.metrics), Summaries.read(test.summaries), may_withhold=may_withhold)
 
 
 def _given_fields(run: FoldRun) -> dict[str, object]:

@@ -69,6 +69,13 @@ class SplitScores:
         return [score for metric in self.metrics if (score := self.get("", metric))]
 
     @property
+    def shows_sites(self) -> bool:
+        """Whether the sites' own scores add anything. A single site's do if the main score has no overall figure."""
+        if len(self.sites) == 1:
+            return self.get("", *self.main) is None
+        return bool(self.sites)
+
+    @property
     def of_labels(self) -> list[Score]:
         """The scores of single regions or classes over all sites."""
         return [score for (site, _, label), score in self._scores.items() if label and not site]

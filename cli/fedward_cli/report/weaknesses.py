@@ -97,10 +97,24 @@ def _known_cause(result: Result, filters: Filters) -> str:
     return ""
 
 
+def _overall_or_by_site(split: SplitScores, metric: str, label: str = "") -> list[Score]:
+    """Return the score of all sites. If there is none, return those of the single sites, which can still be poor."""
+    if overall := split.get("", metric, label):
+        return [overall]
+    return [score for site in split.sites if (score := split.get(site, metric, label))]
+
+
+def _at_site(score: Score) -> str:
+    return f" at {score.site}" if score.site else ""
+
+
 def _unlearnt(split: SplitScores) -> str:
-    scores = {label: split.get("", "dice", label) for label in split.labels or [""]}
+    scores = {
+        label: min(_overall_or_by_site(split, "dice", label), key=lambda each: each.value, default=None)
+        for label in split.labels or [""]
+    }
     poor = [
-        f"{split.label_name(label) or 'the structures'} (Dice {number(score.value, score)})"
+        f"{split.label_name(label) or 'the structures'} (Dice {number(score.value, score)}{_at_site(score)})"
         for label, score in scores.items()
         if score and score.value < _LEARNT
     ]
@@ -137,10 +151,10 @@ def _too_many_pieces(split: SplitScores) -> str:
 
 
 def _excess(split: SplitScores, metric: str, how: str) -> str:
-    score = split.get("", metric)
+    score = max(_overall_or_by_site(split, metric), key=lambda each: each.value, default=None)
     if score is None or score.value < _NOTABLE_SHARE:
         return ""
-    return f"In the {split.term} cases, {100 * score.value:.0f} %{_PREDICTED}{how}."
+    return f"In the {split.term} cases{_at_site(score)}, {100 * score.value:.0f} %{_PREDICTED}{how}."
 
 
 _CHECKS = (

@@ -142,7 +142,7 @@ def _checkpoint(result: Result) -> Iterator[str]:
 
 def _sites(split: SplitScores, result: Result) -> Iterator[str | Table]:
     """Yield the table of the sites' scores. If it has to be cut short, the worst site comes first."""
-    if len(split.sites) < 2:
+    if not split.shows_sites:
         return
     table = _by_site(split, result)
     if len(table.header) < 2:
@@ -226,7 +226,7 @@ def _by_label(split: SplitScores, result: Result) -> str:
 
 
 def _gain(split: SplitScores, gain: Score) -> str:
-    where = f" at {gain.site}" if gain.site and len(split.sites) > 1 else ""
+    where = f" at {gain.site}" if gain.site and split.shows_sites else ""
     difference = f"{split.name(gain.metric, gain.label)} {wording.figure(gain)}"
     return f"Compared with training alone{where}: {difference}, {split.verdict(gain)}"
 

@@ -22,6 +22,8 @@ class Trait(StrEnum):
     SLICES_UNDRAWN = "SlicesUndrawn"
     DISTANCES_IN_PIXELS = "DistancesInPixels"
     DISTANCES_IN_MILLIMETRES = "DistancesInMillimetres"
+    MAY_WITHHOLD_SCORES = "MayWithholdScores"
+    """The gateway adds this under `minCases`. The aggregator adds it for a gateway that is too old to do so."""
 
 
 def known_traits(codes: Container[str]) -> tuple[str, ...]:

@@ -179,13 +179,14 @@ class SiteClient:
     async def __aexit__(self, *_):
         await self.channel.close()
 
-    async def attend(self, cases=4, attempt=1, versions=(1, 1)):
+    async def attend(self, cases=4, attempt=1, versions=(1, 1), **fields):
         self.stream = self.stub.Attend()
         hello = pb.Hello(
             job=pb.JobRef(uid=UID, attempt=attempt),
             site=self.name,
             versions=pb.VersionRange(lowest=versions[0], highest=versions[1]),
             training_cases=cases,
+            **fields,
         )
         await self.stream.write(pb.SiteMessage(hello=hello))
         return await self.stream.read()

@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Mapping
 
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.datasets.traits import known_traits
+from fedward_protocol.datasets.traits import Trait, known_traits
 from fedward_protocol.job_token import Export
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError, describe
@@ -43,6 +43,9 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
     negotiate(SUPPORTED, message.versions)
     if not _SOFTWARE.fullmatch(message.software):
         raise RefusedError(Reason.MALFORMED, "the software's name is too long or has unusual characters")
+    traits = set(message.traits) - {Trait.MAY_WITHHOLD_SCORES}
+    if min_cases > 1:
+        traits.add(Trait.MAY_WITHHOLD_SCORES)
     return pb.Hello(
         job=_job(message.job),
         site=message.site,
@@ -57,7 +60,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
         validation_cases=_count(message.validation_cases, min_cases),
         skipped_cases=_count(message.skipped_cases, min_cases),
         set_aside_cases=_count(message.set_aside_cases, min_cases),
-        traits=known_traits(message.traits),
+        traits=known_traits(traits),
     )
 
 

@@ -5,8 +5,8 @@ with a prediction, and false lesions everybody. Two counts can therefore differ 
 always the clinical score that gives way, so the other scores leave exactly as they would without it.
 
 Labels and counts decide whether a score leaves, or the sites that report it would be a biased selection. The values
-decide only how finely it is rounded. But a count can depend on the predictions, as that of the precision does. And the
-false lesions of all regions together stay if those of one region are rounded. The hub therefore gives no overall figure
+decide only how finely it is rounded. But a count can depend on the predictions, as that of the precision does. And a
+score of all regions together stays if that of one region is rounded. The hub therefore gives no overall figure
 for a score that is withheld here (`fedward_cli.records.overall_figures`).
 """
 
@@ -134,8 +134,8 @@ class ClinicalRelease:
         """Return the form of a score of all regions, from which the hub can subtract those of the single regions."""
         form = self._by_itself(measure)
         regions = [self._by_itself(name) for name in regions_among(measure, self._clinical)]
-        if measure == FALSE_LESIONS and len(regions) > 1 and Form.ROUNDED in regions:
-            # It would round that region's count a second time, and two ranges can share a single whole number.
+        if len(regions) > 1 and Form.ROUNDED in regions:
+            # It would round that region's sum a second time, and the two ranges can overlap in a narrow one.
             return Form.WITHHELD
         if {form, *regions} == {Form.WHOLE, Form.ROUNDED}:
             # Its exact sum, minus the exact regions, would undo the rounding of a region.

@@ -13,6 +13,7 @@ from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.scores.clinical import ClinicalRelease, Form, clinical_among, round_coarsely
 from fedward_node.gateway.scores.confusion_matrix import with_released_mistakes, without_mistakes
+from fedward_node.gateway.scores.few_labels import has_few_labels, keep_false_positives
 from fedward_node.gateway.scores.group_sizes import described_by_metric
 from fedward_node.gateway.scores.label_check import evidence_facts, released_evidence
 from fedward_node.gateway.scores.unsuitable_scans import released_counts
@@ -65,6 +66,13 @@ def release(
     if is_small_group(patients, token.min_cases):
         _replace_scores(leaving, {}, Summaries(label_check=label_check))
         return
+    if has_few_labels(received.summaries, plan, min_cases):
+        _replace_scores(leaving, {}, Summaries(label_check=label_check))
+        if of_healthy := keep_false_positives(received, allowance):
+            decided = ClinicalRelease(of_healthy, (), (), min_cases)
+            _add_clinical_scores(of_healthy, leaving, given, decided, replace(allowance, min_cases=min_cases))
+        _add_unsuitable_scans(leaving, given, allowance)
+        return
 
     histograms: dict[str, Histogram] = {}
     for of_one_target in by_target(given.histograms, plan.data.targets):
@@ -91,8 +99,6 @@ def release(
         histograms=histograms if len(histograms) <= allowance.most_classes else {},
         gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
         label_check=label_check,
-        # Where all scores are withheld, a count could reveal how many patients have the classes of the job.
-        unsuitable_scans=released_counts(given.unsuitable_scans, allowance) if is_test and names else {},
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
     means |= {
@@ -104,6 +110,14 @@ def release(
     if clinical:
         decided = ClinicalRelease(received, names, padded, min_cases)
         _add_clinical_scores(received, leaving, given, decided, replace(allowance, min_cases=min_cases))
+    _add_unsuitable_scans(leaving, given, allowance)
+
+
+def _add_unsuitable_scans(leaving: Report, given: Summaries, allowance: Allowance) -> None:
+    """Add the numbers of patients with unsuitable scans to a test, once its scores are decided."""
+    if isinstance(leaving, pb.Evaluation) and leaving.test:
+        for cause, count in released_counts(given.unsuitable_scans, allowance, leaving.summaries).items():
+            leaving.summaries.unsuitable_scans[cause] = count
 
 
 def _add_clinical_scores(

@@ -91,12 +91,32 @@ def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> 
     task = plan.model.built_in_task
     if task is not None and not scored and task.default_metric in totals.moments:
         regions = of_regions(task.default_metric, plan)
-        groups = _with_members(groups, [cases.scored(task.default_metric)])
+        groups = _releasable_by_labels(cases, groups, task.default_metric, regions, allowance.min_cases)
         # The counts cover all scored patients, but false alarms add nothing to the sums.
         for covered in (cases.scored, cases.described):
             known = _sums_through_regions(cases, regions, totals.moments, covered)
             groups = _releasable(cases, groups, [covered(task.default_metric)], allowance.min_cases, known)
         yield from _of_metric(cases, groups, task.default_metric)
+
+
+def _releasable_by_labels(
+    cases: Cases, groups: Sequence[Subgroup], metric: str, regions: Sequence[str], min_cases: int
+) -> list[Subgroup]:
+    """Return the groups of a segmentation that may leave whichever healthy patients have a false positive.
+
+    The predictions can then remove a group only if the scored cases differ in their regions.
+    """
+    if min_cases <= 1:
+        return _with_members(groups, [cases.scored(metric)])
+    labelled = cases.described(metric)
+    families = [np.sign(each) for each in _sums_through_regions(cases, regions, regions, cases.described)]
+    taken: list[Subgroup] = []
+    for group in _releasable(cases, _with_members(groups, [labelled]), [labelled], min_cases, families):
+        membership = np.column_stack([np.ones(len(labelled)), *(each.members for each in (*taken, group))])
+        # A combination of sums that cancels all labelled patients must not leave any healthy ones.
+        if np.linalg.matrix_rank(membership[labelled]) == np.linalg.matrix_rank(membership):
+            taken.append(group)
+    return taken
 
 
 def _with_members(groups: Sequence[Subgroup], totals: Sequence[Mask]) -> list[Subgroup]:

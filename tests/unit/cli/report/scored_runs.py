@@ -35,7 +35,7 @@ def released(evaluation, plan, site, min_cases):
     return leaving
 
 
-def ended(out, validation, tests=None, digest=MODEL.digest, **settings):
+def ended(out, validation, tests=None, digest=MODEL.digest, statuses=(), **settings):
     """Write the folder of a job whose sites reported this, and return its result."""
     tests = tests or {}
     fields = {
@@ -50,7 +50,7 @@ def ended(out, validation, tests=None, digest=MODEL.digest, **settings):
     folder.make()
     plan = Plan.model_validate(fields | settings)
     folder.plan.write_bytes(plan.canonical())
-    status = pb.JobStatus(state="Completed", best=MODEL, thresholds=given_thresholds(plan.data))
+    status = pb.JobStatus(state="Completed", best=MODEL, thresholds=given_thresholds(plan.data), sites=statuses)
     history = [pb.Observation(status=status)]
     for site, report in validation.items():
         history.append(pb.Observation(site_round=pb.SiteRound(round=1, site=site, evaluated_round=1, report=report)))

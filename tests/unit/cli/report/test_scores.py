@@ -167,6 +167,33 @@ def test_a_site_that_lacks_a_metric_is_named_with_all_that_it_lacks(tmp_path):
             assert f"Some means ({split}) leave out south, which released no finite value of dice_et, hd95" in text
 
 
+@pytest.mark.parametrize(
+    ("traits", "validation_cases", "with_overall_figure"),
+    [(["MayWithholdScores"], 5, set()), (["MayWithholdScores"], 0, {"validation"}), ([], 5, {"validation", "test"})],
+)
+def test_a_programs_score_has_no_overall_figure_if_its_value_may_have_kept_it_at_a_site(
+    tmp_path, traits, validation_cases, with_overall_figure
+):
+    reports = {"north": per_case(dice=[0.7, 0.8, 0.9]), "south": {}}
+    north = pb.SiteStatus(name="north", validation_cases=3)
+    south = pb.SiteStatus(name="south", validation_cases=validation_cases, traits=traits)
+
+    result = ended(tmp_path, reports, reports, statuses=[north, south], evaluation={"metric": "dice"})
+
+    assert {each.split for each in result.scores if not each.site} == with_overall_figure
+    assert ("dice" in result.metrics) == ("validation" in with_overall_figure)
+    for text in texts(tmp_path):
+        assert ("no overall dice" in text) == bool(traits)
+        assert "0.800" in text
+
+
+def test_a_programs_gain_has_no_overall_figure_if_its_value_may_have_kept_it_at_a_site(tmp_path):
+    tests = {"north": per_case([0, 0.1, 0.2], dice=[0.7, 0.8, 0.9]), "south": per_case(dice=[0.1, 0.2, 0.3])}
+    south = pb.SiteStatus(name="south", traits=["MayWithholdScores"])
+    result = ended(tmp_path, {}, tests, statuses=[south], evaluation={"trainAlone": True})
+    assert [each.site for each in result.scores if each.statistic == "gain"] == ["north"]
+
+
 def test_a_regions_figure_says_if_it_is_not_the_mean_of_all_patients(tmp_path):
     north = per_case(dice=[0.7, 0.8, 0.9], dice_wt=[0.7, 0.7, 0.7], dice_tc=[0.6, 0.7, 0.8])
     # As minCases leaves it: one region has a padded count and no sums, and the other is withheld.

@@ -166,3 +166,10 @@ def test_excess_is_the_share_of_a_cases_labels_whose_prediction_is_too_large_or_
     excess.add(np.zeros_like(label), swollen)
 
     assert excess.shares() == {"too_large": 0.5, "too_many_pieces": 0.25}
+
+
+@pytest.mark.parametrize("poor", FINDINGS)
+def test_a_weakness_without_an_overall_figure_is_still_named(poor, tmp_path):
+    of_one_site = tuple(each for each in scores("validation", poor) if each.site)
+    for text in texts(tmp_path, GOOD, scores=of_one_site):
+        assert "--effort full" in text

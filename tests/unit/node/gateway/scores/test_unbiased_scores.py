@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from scipy import stats
-from tests.unit.node.scoring import classified, clinically_scored, new_job, segmented, trainers_evaluation
+from tests.unit.node.scoring import classified, clinically_scored, new_job, trainers_evaluation
 
 import fedward
 from fedward_cli.observation.evaluations import gaps
@@ -13,7 +13,6 @@ from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEval
 from fedward_cli.records.metrics import means
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.scores.evaluations import release
-from fedward_protocol.plan import Model, Script
 from fedward_protocol.scores.clinical import CLINICAL
 from fedward_protocol.scores.estimates.means import mean_interval, summarise
 from fedward_protocol.scores.summaries import Summaries
@@ -26,7 +25,7 @@ def at_the_hub(site, scores, min_cases=5):
     received = trainers_evaluation(site, scores, test=True)
     leaving = egress.evaluation(received, min_cases)
     release(received, leaving, site.token(min_cases=min_cases), site.plan)
-    return SiteEvaluation(means(leaving.metrics), Summaries.read(leaving.summaries))
+    return SiteEvaluation(means(leaving.metrics), Summaries.read(leaving.summaries), may_withhold=min_cases > 1)
 
 
 def of_version_0_9(evaluation):
@@ -101,7 +100,8 @@ async def test_sites_of_healthy_patients_do_not_count_only_if_they_have_no_false
 
     clean = healthy([0] * 8)
     assert overall(north=clean)["false_lesions"].value == 0
-    assert "false_lesions" not in overall(north=clean, south=healthy([1] * 3 + [0] * 5))
+    assert overall(north=clean, south=healthy([1] * 3 + [0] * 5))["false_lesions"].value == 3 / 16
+    assert "false_lesions" not in overall(north=of_version_0_9(clean), south=SiteEvaluation({}))
 
 
 async def test_two_definitions_of_a_lesion_are_never_averaged(site):
@@ -122,11 +122,3 @@ async def test_only_the_labels_decide_about_a_classifiers_scores(site, positives
         left = at_the_hub(site, classified(probabilities, labels))
         assert left.scored == expected
         assert left.summaries.histograms["malignant"].positive.cases == (positives if expected else 0)
-
-
-@pytest.mark.parametrize(("worst", "is_flagged"), [(0.1, False), (0.0, True)])
-async def test_a_programs_mean_is_flagged_if_a_failure_removes_a_site(site, worst, is_flagged):
-    sites = {"north": at_the_hub(site, segmented([0.8] * 5)), "south": at_the_hub(site, segmented([worst, *[0.8] * 4]))}
-    plan = site.plan.model_copy(update={"model": Model(script=Script(files={"train.py": "pass"}))})
-    texts = gaps(plan, {"test": sites, "external": {}, "validation": {}})
-    assert any("biased" in text for text in texts) == is_flagged

@@ -1,5 +1,6 @@
 """What an external test reveals about the patients whose scans may not suit the model."""
 
+import math
 from dataclasses import replace
 
 import pytest
@@ -9,10 +10,10 @@ import fedward
 from fedward_protocol.job_token import EvaluationLimits
 
 
-async def counts(site, affected, cause="GeometryMissing", patients=None, **policy):
+async def counts(site, affected, cause="GeometryMissing", patients=None, healthy=0, **policy):
     new_job(site, classifies=False)
     as_external(site)
-    single = segmented([0.2, 0.9] * 6).single
+    single = segmented([math.nan] * healthy + ([0.2, 0.9] * 6)[healthy:]).single
     notes = [[(cause, "a sentence")] if case < affected else [] for case in range(12)]
     scores = fedward.Scores(replace(single, notes=notes, patients=patients or single.patients))
     left = await released(site, trainers_evaluation(site, scores, test=True), **policy)
@@ -40,3 +41,12 @@ async def test_only_the_known_causes_leave(site, cause):
 
 async def test_no_count_leaves_a_site_that_allows_only_means(site):
     assert await counts(site, 12, evaluation=EvaluationLimits(intervals=False)) == {}
+
+
+async def test_a_count_does_not_show_the_few_healthy_patients_who_have_no_dice(site):
+    assert await counts(site, 12, healthy=3, min_cases=5) == {"GeometryMissing": 5}
+
+
+async def test_one_patients_scan_can_still_tip_a_count_over_a_multiple_of_min_cases(site):
+    assert await counts(site, 9, min_cases=5) == {"GeometryMissing": 5}
+    assert await counts(site, 10, min_cases=5) == {"GeometryMissing": 10}
