@@ -168,7 +168,7 @@ def approve(
         return
     if chosen is None:
         waiting = approvals.pending_sites() if is_site else approvals.pending_jobs(namespace)
-        text = "\n".join(map(str if is_site else describe_waiting_job, waiting)) or "Nothing waits for an approval."
+        text = "\n".join(map(str if is_site else describe_waiting_job, waiting)) or "Nothing is waiting for approval."
         if not is_site:
             text = "\n".join([text, *studies.list_studies(namespace)])
         _print(output, text, {"waiting": [of_request(each) for each in waiting]})

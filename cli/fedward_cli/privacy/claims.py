@@ -15,21 +15,21 @@ _SHARED = {"counts": "the dataset's daily count", "statistics": "the dataset's d
 
 
 def guarantee(account: Account) -> str:
-    """Return one sentence on which of a job's outputs have a privacy guarantee at a site, and which have none."""
+    """Return a short statement on which of a job's outputs have a privacy guarantee at a site, and which have none."""
     if account.may_bypass_gateway:
         return (
-            "This job runs foreign code that may send data past your gateway, so nothing limits what it reveals about "
+            "This job runs custom code that may send data past your gateway, so nothing limits what it reveals about "
             "a patient, even images and names."
         )
     bounded = joined([f"what {each}" for each in _bounded(account)])
-    unbounded = f"nothing limits what {joined(list(_unbounded(account)))} reveal"
+    unbounded = f"nothing limits what can be learnt about a patient from {joined(list(_unbounded(account)))}"
     if account.is_foreign:
         link = f"; your gateway limits {bounded}, but" if bounded else ", so"
-        return f"This job runs foreign code{link} {unbounded} about a patient, even images and names."
+        return f"This job runs custom code{link} {unbounded}. That includes images and names."
     start = "This job sends no scans, label files or patient names"
     if bounded:
-        return f"{start}, and noise limits {bounded}; {unbounded} about a patient."
-    return f"{start}, but {unbounded} about a patient, such as that they took part, or their diagnosis."
+        return f"{start}, and noise limits {bounded}. However, {unbounded}."
+    return f"{start}. However, {unbounded}. That includes whether they took part, and their diagnosis."
 
 
 def _bounded(account: Account) -> Iterator[str]:
@@ -52,7 +52,7 @@ def _unbounded(account: Account) -> Iterator[str]:
     elif account.scores_exact_layers:
         yield "its local layers (through the scores)"
     if account.sends_training_error:
-        yield "its training error"
+        yield "its training loss"
     yield from Guarantee.OUTSIDE
     if account.share in _SHARED:
         yield _SHARED[account.share]
@@ -73,12 +73,14 @@ def privacy_loss(account: Account) -> list[str]:
         whom = account.guarantee_of(Scope.TRAINING, loss).whom
         parts.append(f"for {whom} {_rated(loss, *details)}{_if_foreign(account)}")
     if account.sends_updates and not parts:
-        parts.append("not bounded for training patients")
+        parts.append("no guaranteed limit for training patients")
     if (loss := account.held_out) and account.sends_scores:
         whom = account.guarantee_of(Scope.HELD_OUT, loss).whom
         parts.append(f"for {whom} {_rated(loss, change_of(loss))}{_if_foreign(account)}")
     elif account.sends_scores:
-        parts.append("not bounded for validation and test patients, whose scores no budget counts")
+        parts.append(
+            "no guaranteed limit for validation and test patients, whose scores do not count towards any privacy budget"
+        )
     if loss := account.training or (account.held_out if account.sends_scores else None):
         parts.append(account.guarantee_of(Scope.TRAINING, loss).neighbours)
     return parts or ["neither updates nor scores leave"]
@@ -103,7 +105,7 @@ def _repeats(loss: Loss, budget: float | None) -> str:
 
 
 def _if_foreign(account: Account) -> str:
-    return ", as the foreign code claims; your gateway cannot check that" if account.is_foreign else ""
+    return ", as the custom code claims; your gateway cannot check that" if account.is_foreign else ""
 
 
 def risks(account: Account) -> Iterator[str]:
@@ -111,16 +113,21 @@ def risks(account: Account) -> Iterator[str]:
     plan = account.plan
     if account.is_foreign:
         yield (
-            "Foreign code runs on your data. It can read the whole folder, ignore opt-outs, and hide data in what "
-            "leaves. Have it read before you approve."
+            "Custom code runs on your data. It can read the whole folder, ignore opt-outs, and hide data in what "
+            "is sent. Have an expert review it before you approve."
         )
     if account.sends_scores and account.held_out is None:
-        remedy = "" if account.is_foreign else ", only evaluation.noise (in a policy: maxEpsilon with a patientBudget)"
+        remedy = (
+            ""
+            if account.is_foreign
+            else (". Only noise does (evaluation.noise), which a policy can require with maxEpsilon and patientBudget")
+        )
         facts = "diagnosis and subgroups" if account.sends_subgroups else "diagnosis"
         change = "one opt-out, or in their subgroups" if account.sends_subgroups else "one opt-out"
         yield (
-            f"A chosen model can single out a held-out patient and show their {facts}, because scores leave without "
-            f"noise. So can two jobs that differ by {change}. Neither minCases nor a budget prevents this{remedy}."
+            "Scores are sent without noise, so a specially crafted model can single out a validation or test patient "
+            f"and reveal their {facts}. So can comparing two jobs that differ by {change}. Neither a minimum group "
+            f"size (minCases) nor a privacy budget prevents this{remedy}."
         )
     yield from _flaws(account)
     if account.declares_patients is False:
@@ -128,7 +135,9 @@ def risks(account: Account) -> Iterator[str]:
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield from _risks_of_updates(account)
     if plan.model.initial:
-        yield "The job starts from supplied weights. Fedward cannot check them, or limit what they reveal of patients."
+        yield (
+            "The job starts from supplied weights. Fedward cannot check them, or limit what they reveal about patients."
+        )
     if account.sends_updates:
         yield from _risks_of_other_sites(account)
 
@@ -148,7 +157,10 @@ def large_epsilons(account: Account) -> Iterator[str]:
         further.append(("if all other sites collude", shared_noise.epsilon_alone(account.plan)))
     large = [f"{epsilon:.3g} {when}" for when, epsilon in further if epsilon and epsilon > MEANINGFUL_EPSILON]
     if large:
-        yield f"ε is {joined(list(dict.fromkeys(large)))}. Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
+        yield (
+            f"ε is {joined(list(dict.fromkeys(large)))}. Above {MEANINGFUL_EPSILON:g}, ε gives no meaningful "
+            "protection."
+        )
 
 
 def task_cautions(account: Account) -> list[str]:
@@ -174,7 +186,7 @@ def _risks_of_updates(account: Account) -> Iterator[str]:
     seen = "Even a sum of updates" if account.allowance.is_masked else "An update"
     yield (
         f"{seen} without enough noise can reveal that a patient took part, and at worst parts of images. Only "
-        "differential privacy bounds this."
+        "differential privacy limits this risk."
     )
 
 

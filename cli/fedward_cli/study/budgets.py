@@ -16,11 +16,14 @@ def total(subject: Subject) -> str:
     """Return a sentence on the total ε that all jobs have spent on the dataset, even if it has no budget."""
     spent = subject.spent
     if spent is None:
-        return "What other jobs on this dataset reveal adds to this. Their total ε is not known to this page."
+        return "Every other job on this dataset adds to the risk. Their total privacy loss (ε) is not known."
     if math.isinf(spent.patients) and not spent.updates:
-        return "Jobs have already sent updates of this dataset without noise, so their total ε has no limit."
+        return "Earlier jobs on this dataset sent updates without noise, so the total privacy loss (ε) has no limit."
     amount = f"{spent.updates:.3g} through filters" if math.isinf(spent.patients) else f"{_spent(subject):.3g}"
-    return f"So far, the jobs on this dataset add up to ε = {amount}. Scores sent without noise reveal more than that."
+    return (
+        f"The total privacy loss recorded for this dataset so far is ε = {amount}. This does not count scores sent "
+        "without noise."
+    )
 
 
 def remaining(subject: Subject) -> Iterator[str]:
@@ -72,7 +75,7 @@ def unlimited_sums(subject: Subject, account: Account) -> Iterator[str]:
     if 0 < _spent(subject) < math.inf and reached > MEANINGFUL_EPSILON:
         yield (
             f"With this job, the total ε of the dataset can reach {reached:.3g}. "
-            f"Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
+            f"Above {MEANINGFUL_EPSILON:g}, ε gives no meaningful protection."
         )
 
 
@@ -83,11 +86,14 @@ def problems(subject: Subject, account: Account) -> Iterator[str]:
         yield f"The ε that is already spent is not known: {subject.ledger_doubt}."
     for budget in (privacy.budget, privacy.patient_budget):
         if budget and budget.delta > MEANINGFUL_DELTA:
-            yield f"Your budget allows δ = {budget.delta:g}. Above {MEANINGFUL_DELTA:g}, its ε is no guarantee."
+            yield (
+                f"Your budget allows δ = {budget.delta:g}. Above {MEANINGFUL_DELTA:g}, ε gives no meaningful "
+                "protection."
+            )
     if privacy.budget and account.sends_updates:
         earlier = spent.updates if spent else 0
         if account.whole_site is None or earlier is None:
-            yield "Your budget lets no update leave, because this job or an earlier one has no guarantee."
+            yield "Your privacy budget blocks all updates, because this job or an earlier one has no guarantee."
         elif (account.whole_site.epsilon or 0) + earlier > privacy.budget.epsilon:
             yield "This job may not fit your budget; your site then refuses it before any update leaves."
     yield from _problems_for_patients(subject, account)

@@ -26,11 +26,13 @@ def resources(subject: Subject) -> str:
     if disk := _disk(subject):
         parts.append(f"about {disk.required} of disk space")
     if traffic := dict(subject.traffic):
-        parts.append(f"each round {traffic['uploadPerSiteAndRound']} out and {traffic['downloadPerSiteAndRound']} in")
+        parts.append(
+            f"{traffic['uploadPerSiteAndRound']} sent and {traffic['downloadPerSiteAndRound']} received per round"
+        )
     else:
-        parts.append("each round at most one model's size out and in")
+        parts.append("at most one model's size sent and received per round")
     limit = f"at most {timedelta(seconds=round(plan.active_deadline_s))}" if plan.active_deadline_s else "no time limit"
-    parts.append(f"{plan.rounds.count} rounds, {limit}")
+    parts.append(f"{plan.rounds.count} training rounds, {limit}")
     if subject.backoff_limit is not None:
         parts.append(f"restarts after failures: {subject.backoff_limit}")
     if policy and policy.schedule:

@@ -23,10 +23,10 @@ from fedward_protocol.privacy.loss import Loss
 Row = tuple[str, str]
 
 NOT_STATED = "NOT STATED"
-DISCLAIMER = "This page is no legal advice, and does not say that the study complies with any law."
+DISCLAIMER = "This page is not legal advice, and does not certify that the study complies with any law."
 
-_SHARED = {"counts": "its number of cases", "statistics": "statistics, such as the number of cases of each diagnosis"}
-_RESULTS = "Patients' names, diagnoses, results and sample pictures"
+_SHARED = {"counts": "the total number of cases", "statistics": "summary statistics, such as cases per diagnosis"}
+_RESULTS = "Fedward's copies of patient names, diagnoses, results and example images"
 _NEARLY_CERTAIN = 0.999
 _EPSILON_OF_99_PERCENT = math.log(99)
 """The ε above which an attacker who starts from even odds about a patient can become more than 99 % certain."""
@@ -36,7 +36,7 @@ def opening(account: Account) -> list[Row]:
     """Return the (heading, text) rows that begin a review: the recipients, the worst case, and what can be undone."""
     return [
         ("Who receives what", " ".join(_recipients(account))),
-        ("The worst that could follow", " ".join(_worst_case(account))),
+        ("The worst that could happen", " ".join(_worst_case(account))),
         ("What you can undo", " ".join(_undoing(account))),
     ]
 
@@ -66,51 +66,64 @@ def for_patients(subject: Subject, account: Account) -> list[Row]:
         ("Kept here", " ".join(_kept_here(subject, account))),
         (
             "Kept outside",
-            "The hub keeps models and scores until the researcher deletes the job. Recipients can keep and pass on "
-            "their copies. Only the researcher's promise on retention limits this, and Fedward cannot enforce it.",
+            "The hub keeps models and scores until the researcher deletes the job. Recipients can keep and share "
+            "their copies. Fedward cannot enforce the retention period that the researcher states.",
         ),
     ]
 
 
 def _recipients(account: Account) -> Iterator[str]:
-    sent = ["what the model learns from your patients (updates)"] if account.sends_updates else []
+    sent = ["model updates (what the model learns from your patients)"] if account.sends_updates else []
     if account.sends_updates and has_exact_head(account.plan):
-        sent.append("statistics of your scans that can show who took part, of which rounded ones stay in the model")
+        sent.append("scan statistics that can show who took part (rounded values stay in the model)")
     elif account.sends_updates and sends_profiles(account.plan):
-        sent.append("statistics of your scans that can hint at who took part and stay in the model")
+        sent.append("scan statistics that stay in the model and can hint at who took part")
     if account.sends_scores:
         groups = f", also by {' and '.join(account.allowance.subgroups)}" if account.sends_subgroups else ""
-        sent.append(f"how well the model does on your patients (scores{groups})")
+        sent.append(f"scores (how accurate the model is on your patients{groups})")
     if account.allowance.has_label_check:
-        sent.append("whether your labels look wrong as a whole")
-    listed = f"{', '.join(sent)}, and numbers of cases" if sent else "numbers of cases"
+        sent.append("a quality check of your ground-truth labels")
+    listed = f"{', '.join(sent)}, and case counts" if sent else "case counts"
     yield f"The study's central server (the hub) receives {listed}."
     if account.share in _SHARED:
-        yield f"Of the dataset it also receives {_SHARED[account.share]}."
+        yield f"About your dataset, it also receives {_SHARED[account.share]}."
     if not account.is_policy_known:
-        yield "It is not known here whether your policy also shares statistics of the dataset, or scores of subgroups."
+        yield (
+            "Your hospital's policy is not available to this review. It may also share dataset statistics or "
+            "subgroup scores."
+        )
     if account.sends_updates and account.allowance.is_masked:
-        yield "The hub's operator and the researcher can see these, but updates only summed over hospitals."
-        yield "That holds only if the others are real and independent, and it is the hub that certifies them."
-        yield "A sum hardly hides a hospital that has most of the cases."
+        yield (
+            "The hub's operator and the researcher can see all this, but they see the updates only as a sum over "
+            "hospitals (secure aggregation)."
+        )
+        yield (
+            "This protects you only if the other hospitals are real and independent, and only the hub vouches for that."
+        )
+        yield "A hospital with most of the cases gets little protection."
     else:
-        yield "The hub's operator and the researcher can see these."
+        yield "The hub's operator and the researcher can see all this."
     if account.sends_updates:
         others = len(account.plan.sites) - 1
-        hospitals = f" and {others} other hospital{'s' * (others > 1)}" if others else ""
-        yield f"They{hospitals} get the trained model. Treat updates and model as personal data."
+        hospitals = (
+            (f", the researcher and {others} other hospital{'s' * (others > 1)}") if others else " and the researcher"
+        )
+        yield (
+            f"The trained model goes to the hub's operator{hospitals}. Treat the updates and the model as personal "
+            "data."
+        )
     if account.is_foreign:
-        yield "Scans and names are meant to stay here, but Fedward cannot ensure that for this job."
+        yield "Scans and names are meant to stay at your hospital, but Fedward cannot guarantee this for this job."
     else:
-        yield "No scans or names are sent."
+        yield "No scans or patient names are sent."
 
 
 def _worst_case_of_foreign_code(account: Account) -> Iterator[str]:
     yield "The researcher's own program runs on your data. Its author could hide scans, names and diagnoses in what"
     yield "is sent, and Fedward would not notice."
     if account.may_bypass_gateway:
-        yield "A rule of your network may also let it send them elsewhere, without any record."
-    yield "Have the program read before you sign."
+        yield "Your network settings may also let the program send data elsewhere, without any log entry."
+    yield "Have an expert review the code before you sign."
 
 
 def _worst_case(account: Account) -> Iterator[str]:
@@ -118,8 +131,8 @@ def _worst_case(account: Account) -> Iterator[str]:
         yield from _worst_case_of_foreign_code(account)
         return
     if _has_exposed_updates(account):
-        yield "Whoever gets updates or the model could find out that a patient took part, and their diagnosis."
-        yield "At worst they could rebuild parts of a scan."
+        yield "Anyone with the updates or the model could work out that a patient took part, and their diagnosis."
+        yield "At worst, they could reconstruct parts of a scan."
     if _has_exposed_scores(account):
         yield "The researcher or the hub's operator could learn one patient's diagnosis from the scores."
     if losses := _protections(account):
@@ -129,15 +142,15 @@ def _worst_case(account: Account) -> Iterator[str]:
             yield f"A recipient could make a better guess at one {account.unit}'s diagnosis,"
             yield 'within the limit under "Noise".'
     if account.sends_updates or account.sends_scores:
-        yield "This takes a deliberate attempt."
-        yield "To put a name to it, they need other knowledge, such as that patient's scan."
+        yield "This would require a deliberate attack."
+        yield "To identify the patient, the attacker needs other data, such as that patient's scan."
     if account.sends_scores and account.held_out is None:
         yield "The scores also show exactly how many scored patients have each finding. Comparing two jobs can"
         yield "therefore reveal the diagnosis of a patient who joined or withdrew in between."
-        yield "Your policy can require noise in scores (maxEpsilon)."
+        yield "To limit this, your policy can require noise in the scores (maxEpsilon)."
     if account.share == "statistics":
-        yield "The statistics are exact, and their changes can show a diagnosis."
-    yield "Numbers of cases are exact, and can show that somebody has joined or withdrawn."
+        yield "The dataset statistics are exact, so a change in them can reveal a diagnosis."
+    yield "Case counts are exact, so they can show that a patient has joined or withdrawn."
 
 
 def _has_exposed_updates(account: Account) -> bool:
@@ -158,15 +171,17 @@ def _undoing(account: Account) -> Iterator[str]:
     if account.plan.model.bundle:
         yield "This job's own code could ignore your list of withdrawals. To be sure, stop it and remove the files."
     else:
-        yield f"If a patient withdraws, your staff list them in {OPT_OUT_FILE}."
+        yield f"If a patient withdraws consent, your staff add them to the file {OPT_OUT_FILE}."
         if account.is_foreign:
             yield "The researcher's program could ignore that list and keep copies. To delete those, stop the job."
             yield "Your staff must then erase Fedward's own records of the patient."
         else:
-            yield "The job stops using them from its next round of training."
-            yield "One command erases Fedward's copies of their scans, name and results, but not your dataset."
-            yield "It can finish only once the job has ended."
-    yield "Nothing that was sent can be recalled, and a withdrawal does not change a model that has been trained."
+            yield "The job stops using their data from the next training round."
+            yield (
+                "One command erases Fedward's copies of their scans, name and results; your own dataset is not changed."
+            )
+            yield "Erasure can only be completed after the job has ended."
+    yield "Data already sent cannot be recalled, and a withdrawal does not change a model that is already trained."
 
 
 def _noise(account: Account) -> Iterator[str]:
@@ -175,33 +190,35 @@ def _noise(account: Account) -> Iterator[str]:
         if account.may_bypass_gateway:
             yield "No random noise covers what the researcher's program sends elsewhere."
         elif account.is_foreign and (account.training or account.held_out):
-            yield "The researcher's program claims to hide single patients by random noise, which Fedward cannot check."
+            yield (
+                "The researcher's program claims to protect individuals with random noise, which Fedward cannot check."
+            )
         elif account.training or account.held_out or account.whole_site:
-            yield "Random noise is added, but is not known to be enough to hide a single patient."
+            yield "Random noise is added, but it may be too weak to protect an individual patient."
         else:
-            yield "Random noise can hide single patients in what is sent, but this job has no such protection."
+            yield "This job does not use differential privacy, which adds random noise to protect individual patients."
         if account.is_policy_known or account.may_bypass_gateway:
-            yield "So there is no limit (called ε, epsilon) on what can be learnt about a patient."
+            yield "There is therefore no guaranteed limit (ε, epsilon) on what can be learnt about a patient."
         else:
-            yield "It is not known here whether your policy adds noise."
-            yield "Without it, there is no limit (called ε, epsilon) on what can be learnt about a patient."
+            yield "This review cannot see whether your policy adds noise."
+            yield "Without it, there is no guaranteed limit (ε, epsilon) on what can be learnt about a patient."
         return
     epsilon = max(loss.epsilon or math.inf for loss in losses)
     of_change = max(loss.of_change or math.inf for loss in losses)
     covered = ["updates"] if account.sends_updates and not _has_exposed_updates(account) else []
     covered += ["scores"] if account.sends_scores and not _has_exposed_scores(account) else []
-    yield f"Random noise limits what the {' and '.join(covered)} reveal."
+    yield f"Random noise limits what the {' and '.join(covered)} reveal (differential privacy)."
     yield "Nothing else has noise." if account.is_policy_known else "The job adds no other noise."
     yield f"For this job alone, the limit is ε (epsilon) = {epsilon:.3g}; smaller is safer."
-    yield f"Somebody who is 50 % sure of one {account.unit}'s diagnosis, or that it was this {account.unit} and not"
-    yield f"another, can become {certainty(of_change)} sure, even if they know all other data."
+    yield f"An attacker who starts 50 % sure of a {account.unit}'s diagnosis, or of which of two {account.unit}s"
+    yield f"took part, can become {certainty(of_change)} sure, even if they know all other data."
     yield from account.caveats
-    yield f"The limit can fail with a chance (δ) of about 1 in {1 / max(loss.delta for loss in losses):,.0f}."
+    yield f"The limit can fail with a probability (δ) of about 1 in {1 / max(loss.delta for loss in losses):,.0f}."
     yield from _repeated_rounds(account, epsilon)
     if account.protects_training and shared_noise.settings_of(account.plan):
-        yield "It holds only if the other hospitals add their part of the noise."
+        yield "It holds only if the other hospitals add their share of the noise."
     if account.sends_exact_vote or account.scores_exact_layers:
-        yield "A part of them has no noise; see the second sheet."
+        yield "Some values are sent without noise; see the second sheet."
 
 
 def _repeated_rounds(account: Account, planned: float) -> Iterator[str]:
@@ -233,11 +250,11 @@ def _kept_here(subject: Subject, account: Account) -> Iterator[str]:
     if days := policy.retention_days:
         yield f"{_RESULTS} are erased {days} day{'s' * (days > 1)} after the job last ran."
     else:
-        yield f"{_RESULTS} have NO TIME LIMIT; your policy can set one (retentionDays)."
-    holders = "Staff who open the data with Fedward"
-    holders += ", and the daily check of large datasets," if allows_claims(policy) else ""
-    yield f"{holders} keep unnamed thumbnails beyond the job."
+        yield f"{_RESULTS} are kept with NO TIME LIMIT, unless your policy sets one (retentionDays)."
+    holders = "the computers of staff who open the data with Fedward"
+    holders += ", and in the storage for the daily check of large datasets" if allows_claims(policy) else ""
+    yield f"After the job, unnamed thumbnails of scans remain on {holders}."
     if models := DEFAULT_KEEP if policy.keep_models is None else policy.keep_models:
-        yield f"Your hospital keeps each team's {models} latest trained model{'s' * (models > 1)}."
-    yield "The log of what was sent, and a list of who took part under pseudonyms, stay for good."
-    yield "Erasing needs Fedward 0.5 or later (thumbnails: 0.8)."
+        yield f"Your hospital keeps each research team's {models} latest trained model{'s' * (models > 1)}."
+    yield "The audit log of what was sent and a pseudonymised list of participants are kept permanently."
+    yield "Erasure requires Fedward 0.5 or later (thumbnails: 0.8)."

@@ -17,9 +17,9 @@ from fedward_protocol.privacy.score_noise import noisy_metrics
 from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
 from fedward_protocol.scores.estimates.mistakes import FEWEST_CLASSES
 
-_MISTAKES = "how often each class is taken for another"
-_UNKNOWN_GROUPS = "no noise; your smallest group is not known here"
-_EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "the GPU's load"}
+_MISTAKES = "a confusion matrix (how often each class is mistaken for another)"
+_UNKNOWN_GROUPS = "no noise; your minimum group size is not known"
+_EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "GPU utilisation"}
 _SHARED = {
     "counts": "Number of cases in the dataset",
     "statistics": (
@@ -50,23 +50,26 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     A protection that depends on the researcher's own code is marked, because it cannot be verified.
     """
     plan, allowance = account.plan, account.allowance
-    counted = "cases or patients, as the foreign code counts them" if account.is_foreign else "patients"
+    counted = "cases or patients, as the custom code counts them" if account.is_foreign else "patients"
     groups = _groups(allowance.min_cases, counted) if account.is_policy_known else _UNKNOWN_GROUPS
     if account.sends_updates:
         rounds = plan.rounds.count
         how_often = _up_to(rounds, most_updates(plan))
         vote = ", with a vote on post-processing" if plan.training.largest_component else ""
-        what = f"What the model has learnt here (the update){vote}"
+        what = f"Model update (what the model has learnt from your data){vote}"
         if sends_profiles(plan) or has_exact_head(plan):
             what += f"; statistics of your scans, which stay in the model: {_profiles(plan)}"
         yield Leaving(what, how_often, _protection_of_updates(account), ("digest",), rounds)
-        error = ", mean training error" if account.sends_training_error else ""
+        error = ", and the mean training loss" if account.sends_training_error else ""
         facts = ("samples", "steps", "loss")
         yield Leaving(f"Number of training cases and steps{error}", "with each update", groups, facts, rounds)
     if account.sends_scores:
         yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
     if allowance.has_label_check:
-        what = "How well your labels fit the model: rounded means, and a code for a fault that many share"
+        what = (
+            "Agreement between your ground truth and the model: rounded means, and a code for any systematic "
+            "labelling error"
+        )
         yield Leaving(what, "with the scores", groups, ("label_check",))
     if allowance.has_unsuitable_scans:
         what = "Numbers of patients whose scans may not suit the model, by cause, such as a header without geometry"
@@ -75,39 +78,42 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         yield _subgroups(account, groups)
     if account.share in _SHARED:
         protection = _groups(allowance.min_cases, "patients")
-        yield Leaving(_SHARED[account.share], "daily, also without a job", protection)
+        yield Leaving(_SHARED[account.share], "daily, even when no job runs", protection)
     if not account.is_policy_known:
         what = "If your policy allows them: statistics of the dataset, scores of subgroups, speed, the place of a crash"
         yield Leaving(what, "not known here", "not known here")
     held_out = "" if allowance.noise else ", validation"
     counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
+    yield Leaving(f"Numbers of training{held_out}, unreadable and excluded cases", "at each connection", groups, counts)
     yield Leaving(
-        f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", groups, counts
-    )
-    yield Leaving(
-        "Whether the dataset declares patients, undrawn slices and a pixel size",
+        "Whether the dataset declares patient IDs, unannotated slices and a pixel size",
         "at each connection",
-        "describes no patient",
+        "not needed, as this is not patient data",
         ("traits",),
     )
     if allowance.has_crash_place:
         yield Leaving(
-            "Where the foreign code crashed: the error's type, a file of the job, a line number",
+            "Where the custom code crashed: the error's type, a file of the job, a line number",
             f"at most {_times(MOST_REPORTS)}",
-            f"no free text; it can tell a fact of one case, or carry {most_bits(plan.model)} bits of the code's choice",
+            f"no free text; it can reveal a fact about one case, or carry {most_bits(plan.model)} bits of the code's "
+            "choice",
             ("crash",),
         )
     exported = "".join(f", {_EXPORTS[name]}" for name in sorted(allowance.exports))
     yield Leaving(
-        f"Progress, timing, error codes, your filters and spent ε{exported}",
+        f"Progress, timing, error codes, your privacy filters, the privacy loss (ε) so far{exported}",
         f"up to {PROGRESS_PER_SECOND:g} times a second",
-        "no free text; a code can tell a fact of one case",
+        "no free text, but an error code can reveal a fact about one case",
         ("seconds", "reason"),
     )
 
 
 def _groups(min_cases: int, counted: str) -> str:
-    return f"no noise; of {min_cases} or more {counted}" if min_cases > 1 else "no noise, and no smallest group"
+    return (
+        f"no noise; only for groups of {min_cases} or more {counted}"
+        if min_cases > 1
+        else "no noise, and no minimum group size"
+    )
 
 
 def _noisy_scores(account: Account) -> Iterator[Leaving]:
@@ -135,25 +141,27 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
         parts["moments"] = "sums for confidence intervals"
     # Segmentation sends none, but the gateway would let them pass.
     if allowance.most_classes:
-        parts["histograms"] = "of a classifier, histograms and numbers of right decisions"
+        parts["histograms"] = "for a classifier, histograms and counts of correct predictions"
     content = "; ".join(parts.values())
     if _has_mistakes(account, is_test=False):
         content += f"; {_MISTAKES}"
-    # The gateway counts models. It cannot tell whether foreign code sends the same scores of one again.
+    # The gateway counts models. It cannot tell whether custom code sends the same scores of one again.
     again = "; it can resend" if account.is_foreign else ""
     if allowance.has_updates:
         planned = planned_validations(plan)
         how_often = _up_to(planned, most_validations(plan)) + again
         if plan.compares_on_samples:
-            content += "; during the training, only one mean and count of a fixed sample of them"
+            content += "; during training, only one mean and count for a fixed sample of these patients"
         yield Leaving(f"Scores on your validation patients: {content}", how_often, groups, tuple(parts), planned)
-        content = "the same"
+        content = "the same as for validation"
     if allowance.has_test:
         content = "; ".join([content, *_only_in_test(account)])
         facts = (*parts, *_clinical_facts(account))
-        yield Leaving(f"Scores on your test patients: {content}", f"of one model{again}", groups, facts, 1)
+        yield Leaving(f"Scores on your test patients: {content}", f"for one model{again}", groups, facts, 1)
         if allowance.has_gains and allowance.has_updates:
-            yield Leaving("How much better the model is than one trained here alone", "once", groups, ("gains",), 1)
+            yield Leaving(
+                ("How much better the model is than one trained on your data alone"), "once", groups, ("gains",), 1
+            )
 
 
 def _only_in_test(account: Account) -> Iterator[str]:
@@ -161,7 +169,7 @@ def _only_in_test(account: Account) -> Iterator[str]:
         yield _MISTAKES
     if facts := _clinical_facts(account):
         rounding = ", or their rounded sums" if "rounded" in facts else ""
-        yield f"the means include errors of volume, and found and false lesions{rounding}"
+        yield f"the means include volume errors, detected lesions and false positives{rounding}"
 
 
 def _clinical_facts(account: Account) -> tuple[str, ...]:
@@ -187,7 +195,7 @@ def _subgroups(account: Account, groups: str) -> Leaving:
     if allowance.noise:
         protection = "the same noise and ε cover them"
     elif allowance.min_cases > 1:
-        protection = f"{groups}, also by difference within this job, but not between jobs"
+        protection = f"{groups}, which subtraction cannot get around within this job, but can between jobs"
     else:
         protection = groups
     return Leaving(f"Test scores and counts by {columns}", "once", protection, ("subgroups",), 1)
@@ -200,24 +208,27 @@ def _protection_of_updates(account: Account) -> str:
         exception = ", but the vote has none" if account.sends_exact_vote else ""
         parts.insert(0, _describe_training(account) + exception)
     if allowance.is_masked:
-        parts.append(f"the hub sees only a sum of {summed_sites(plan.rounds.quorum, len(plan.training_sites))}")
+        parts.append(
+            "with secure aggregation, the hub sees only a sum of "
+            f"{summed_sites(plan.rounds.quorum, len(plan.training_sites))}"
+        )
     else:
         parts.append("the hub can read your individual update")
     if plan.model.local:
         parts.append("some layers stay here")
     if not account.is_policy_known:
-        parts.append("your own filters are not known here")
+        parts.append("your own filters are not known")
     return "; ".join(parts) if len(parts) > 1 or allowance.is_masked else f"no noise; {parts[0]}"
 
 
 def _describe_training(account: Account) -> str:
     private = account.plan.training.differential_privacy
     if account.is_foreign:
-        return "the foreign code claims to add noise for each patient"
+        return "the custom code claims to add noise for each patient"
     if not account.protects_training:
         return "trained with noise, but without a guarantee"
     if private and private.shared_noise:
-        return "trained with your part of the noise that protects each patient in the sum"
+        return "trained with your share of the noise that protects each patient in the sum"
     return "trained with noise that protects each patient"
 
 
@@ -246,7 +257,7 @@ def _times(count: int) -> str:
 def _profiles(plan: Plan) -> str:
     if has_exact_head(plan):  # it is fitted with them, also where a policy allows no profiles
         return (
-            "rounded means and variances of their features. The hub and the job's sites also get exact ones and "
+            "rounded means and variances of their features. The hub and the job's sites also get the exact values and "
             "gradients. These, and the model's weights, can show who took part"
         )
     if plan.training.coarse_profile:

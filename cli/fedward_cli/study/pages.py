@@ -9,6 +9,7 @@ import textwrap
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from fedward_cli.errors import InputError
@@ -19,6 +20,8 @@ from fedward_cli.study.review import Review, Row
 _WIDTH = 100
 _LABEL_WIDTH = 16
 _IN_SHORT_FORM = ("Data", "Program", "Privacy loss", "Placement", "Differences")
+# A reader copies names such as opt-out.txt, so they stay on one line.
+_fill = partial(textwrap.fill, width=_WIDTH, break_on_hyphens=False)
 
 
 def plain(text: object) -> str:
@@ -37,14 +40,14 @@ def visible(code: str) -> str:
 
 def first_sheet_as_text(review: Review) -> str:
     """Return the review's first sheet, which the hospital signs, as text for a terminal."""
-    lines = [plain(f"{review.job} at {review.site}: {review.state}"), textwrap.fill(plain(review.purpose), _WIDTH)]
+    lines = [plain(f"{review.job} at {review.site}: {review.state}"), _fill(plain(review.purpose))]
     for heading, text in review.opening:
-        lines += ["", heading, textwrap.fill(plain(text), _WIDTH, initial_indent="  ", subsequent_indent="  ")]
+        lines += ["", heading, _fill(plain(text), initial_indent="  ", subsequent_indent="  ")]
     if review.has_statement:
         lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
     lines += ["", "What it means for your patients", *_rows(review.for_patients)]
     if review.coverage:
-        lines += ["", "You approve the whole study", *_rows(review.coverage)]
+        lines += ["", "You are approving the whole study", *_rows(review.coverage)]
     if review.open_points:
         lines += ["", "Before you sign", *_bullets(review.open_points)]
     return "\n".join([*lines, "", DISCLAIMER])
@@ -56,14 +59,16 @@ def as_text(review: Review, *, is_short: bool = False) -> str:
     `is_short` shortens the second sheet, as for `fedward approve`.
     """
     lines = [first_sheet_as_text(review), "", " Second sheet: technical detail ".center(_WIDTH, "-")]
-    lines += ["", textwrap.fill(plain(review.guarantee), _WIDTH)]
+    lines += ["", _fill(plain(review.guarantee))]
     facts = [row for row in review.facts if not is_short or row[0] in _IN_SHORT_FORM]
-    lines += ["", "What the job does here", *_rows(facts), "", "What leaves the hospital"]
+    lines += ["", "What the job does at your hospital", *_rows(facts), "", "What leaves the hospital"]
     for each in review.leaving[:1] if is_short else review.leaving:
-        lines += _bullets([f"{each.what}; {each.how_often}. Protection: {each.protection}."])
-    lines += _bullets(["Scores, counts and progress; fedward review lists them." if is_short else review.stays])
+        lines += _bullets([f"{each.what}. How often: {each.how_often}. Protection: {each.protection}."])
+    lines += _bullets(
+        [("Scores, counts and progress. For the full list, run fedward review.") if is_short else review.stays]
+    )
     if review.warnings:
-        lines += ["", "Warnings, the gravest first", *_bullets(review.warnings)]
+        lines += ["", "Warnings, most serious first", *_bullets(review.warnings)]
     if review.appendix and not is_short:
         lines += ["", "In full", *_rows(review.appendix)]
     if review.code and not is_short:
@@ -99,9 +104,9 @@ def write_code(review: Review, folder: Path) -> None:
 def _rows(rows: Iterable[Row]) -> Iterator[str]:
     for label, text in rows:
         first = f"  {label}".ljust(_LABEL_WIDTH)
-        yield textwrap.fill(plain(text), _WIDTH, initial_indent=first, subsequent_indent=" " * _LABEL_WIDTH)
+        yield _fill(plain(text), initial_indent=first, subsequent_indent=" " * _LABEL_WIDTH)
 
 
 def _bullets(texts: Iterable[str]) -> Iterator[str]:
     for text in texts:
-        yield textwrap.fill(plain(text), _WIDTH, initial_indent="  - ", subsequent_indent="    ")
+        yield _fill(plain(text), initial_indent="  - ", subsequent_indent="    ")

@@ -20,7 +20,7 @@ from fedward_protocol.privacy.utility import filter_warning, learning_warning
 
 Row = first_sheet.Row
 
-_NEVER_LEAVES = "Scans, label files, names of patients and files, and log lines do not leave"
+_NEVER_LEAVES = "Scans, ground-truth files, patient names, file names and logs do not leave"
 _MOST_LISTED = 6
 
 
@@ -31,7 +31,7 @@ class Review:
     Much of its text comes from the hub, and is shown as plain text only.
 
     Attributes:
-        guarantee: One sentence with what is guaranteed, and what is not.
+        guarantee: What is guaranteed, and what is not.
         statement: The researcher's description of the study.
         facts: What follows from the plan and the hospital's policy.
         stays: A sentence on which data do not leave the hospital.
@@ -85,7 +85,7 @@ def review(subject: Subject) -> Review:
     )
     lists = {"Other sites": [site for site in plan.sites if site != subject.site]}
     facts = {
-        "Asked by": f'the group "{plan.job.namespace}" of the federation {plan.federation}',
+        "Asked by": f'the research team "{plan.job.namespace}" of the federation {plan.federation}',
         "Data": _data(subject),
         "Patients": _patients(account),
         "Program": _program(subject),
@@ -127,7 +127,7 @@ def review(subject: Subject) -> Review:
 
 def _guarantee(subject: Subject, account: Account) -> str:
     if subject.policy is None and subject.digest:
-        return f"{claims.guarantee(account)} This leaves out your policy, which is not known here."
+        return f"{claims.guarantee(account)} This does not take your policy into account, because it could not be read."
     return claims.guarantee(account)
 
 
@@ -153,11 +153,11 @@ def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[
     if subject.objection:
         yield "Your policy rejects this job, so it will not run."
     if account.may_bypass_gateway:
-        yield "Ask your IT staff to close the network for this program, or to show that nothing can leave through it."
+        yield "Ask your IT staff to block this program's network access, or to confirm that it cannot send data out."
     if subject.policy is None and subject.digest:
         yield (
-            "Your policy could not be read, so this page lacks its rules and your counts. Ask your IT staff for the "
-            "right to list sitepolicies, and review the job again."
+            "Your policy could not be read, so this page omits your rules and case counts. Ask your IT staff for the "
+            "permission to list sitepolicies, and review the job again."
         )
     yield from earlier_groups.warnings(subject, account)
     if subject.study_until:
@@ -165,7 +165,7 @@ def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[
     yield from _gaps_in_statement(subject.plan)
     yield from budgets.unlimited_sums(subject, account)
     if warnings:
-        yield f"Have your IT staff explain the {warnings} warning{'s' * (warnings > 1)} on the second sheet."
+        yield f"Ask your IT staff to explain the {warnings} warning{'s' * (warnings > 1)} on the second sheet."
 
 
 def _gaps_in_statement(plan: Plan) -> Iterator[str]:
@@ -188,9 +188,12 @@ def _differences(compared: JobChanges) -> str:
 
 def _stays(account: Account) -> str:
     if account.may_bypass_gateway:
-        return "Anything else that the foreign code sends past your gateway. Every site receives the model."
-    unless = ", unless the foreign code hides them in the above" if account.is_foreign else ""
-    return f"{_NEVER_LEAVES}{unless}. Every site receives the model."
+        return (
+            "Anything else that the custom code sends past your gateway. Every participating hospital receives the "
+            "model."
+        )
+    unless = ", unless the custom code hides them in the above" if account.is_foreign else ""
+    return f"{_NEVER_LEAVES}{unless}. Every participating hospital receives the model."
 
 
 def _data(subject: Subject) -> str:
@@ -199,12 +202,12 @@ def _data(subject: Subject) -> str:
     if inspected is not None and inspected.complete is not None:
         patients = f" of {inspected.patients} patients" if inspected.patients is not None else ""
         if inspected.declares_patients is False:
-            patients = " without declared patients"
+            patients = ", with no patient IDs declared"
         is_files = subject.policy and (dataset := subject.policy.dataset(inspected.name)) and dataset.format == "files"
         text += f": {inspected.complete} {'files' if is_files else 'usable cases'}{patients}"
         text += f" on {inspected.inspected_at[:10]}" if inspected.inspected_at else ""
     elif subject.policy is None:
-        text += ", whose size is not known here"
+        text += ", whose size is not known"
     else:
         text += ", which has not been counted"
     if commands := commands_of(plan):
@@ -219,26 +222,26 @@ def _patients(account: Account) -> str:
             f"those whom the bundle lists. From release 0.6, Fedward removes those in {OPT_OUT_FILE} from its lists, "
             "or stops the site. The bundle's own code can open all files in the folder"
         )
-    chosen = f"all who are in the dataset when the job first starts, except those in {OPT_OUT_FILE}"
+    chosen = f"everyone in the dataset when the job first starts, except those listed in {OPT_OUT_FILE}"
     if account.is_foreign:
         chosen = (
-            "code that opens files by itself can use all in the folder, even test patients and those who have "
-            f"withdrawn. If the foreign code lets Fedward choose: {chosen}"
+            "code that opens files by itself can use everyone in the folder, even test patients and those who have "
+            f"withdrawn. If the custom code lets Fedward choose: {chosen}"
         )
     if not account.allowance.has_updates:
-        return f"{chosen}. They only test the finished model"
+        return f"{chosen}. Their data are used only to test the final model"
     validation, test = plan.data.validation_fraction, plan.data.test_share
-    shares = {"train the model": 1 - validation - test, "validate it": validation, "test it at the end": test}
+    shares = {"training": 1 - validation - test, "validation": validation, "the final test": test}
     if not plan.rounds.count:
-        del shares["train the model"]
-    parts = ", ".join(f"{share:.0%} {use}" for use, share in shares.items() if share > 0)
+        del shares["training"]
+    parts = "The job uses " + ", ".join(f"{share:.0%} for {use}" for use, share in shares.items() if share > 0)
     if plan.data.fold:
         return (
             f"{chosen}. {parts}, apart from those whom the dataset's own split holds out. This is {plan.data.fold} "
             "of a cross-validation: the folds together train on each patient, and release scores of all of them"
         )
     if plan.data.fits_split:
-        return f"{chosen}. {parts}, unless the dataset has its own split, or a group would be smaller than minCases"
+        return f"{chosen}. {parts}, unless the dataset has its own split, or a group is too small to be scored"
     return f"{chosen}. {parts}, unless the dataset has its own split"
 
 
@@ -253,7 +256,11 @@ def _program(subject: Subject) -> str:
         text = f"the researcher's MONAI bundle, which can contain any code ({size})"
     else:
         text = "Fedward's built-in task"
-    return f"{text}, in the researcher's image {subject.image}" if subject.image else f"{text}, in your installed image"
+    return (
+        f"{text}, in the researcher's container image {subject.image}"
+        if subject.image
+        else f"{text}, in the container image that you installed"
+    )
 
 
 def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -> Iterator[str]:
@@ -267,17 +274,17 @@ def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -
     if compared and compared.weakenings:
         yield f"It may protect less than {compared.job}, which you approved; see Differences."
     if subject.policy is None:
-        yield "The hospital's policy is not known here, so this page shows only the job's own protection."
+        yield "The hospital's policy is not known, so this page shows only the job's own protection."
     if subject.image and "@sha256:" not in subject.image:
-        yield "The image is named without a digest, so its content can change after your approval."
+        yield "The container image is not pinned to a digest, so its content can change after your approval."
     yield from demands.warnings(subject)
     if account.is_policy_known and account.allowance.min_cases <= 1:
         what = "count" if account.held_out else "score"
-        yield f"No smallest group is set (privacy.minCases), so a single patient's {what} can leave."
+        yield f"Your policy sets no minimum group size (privacy.minCases), so a single patient's {what} can be sent."
     if plan.data.patient_pattern:
         yield (
-            f"The job finds patients in the names of cases by {plan.data.patient_pattern[:60]}. If that misses, and "
-            "your dataset does not name them, minCases and ε protect single cases only."
+            f"The job reads patient IDs from case names with {plan.data.patient_pattern[:60]}. If that fails, and "
+            "your dataset declares no patient IDs, minCases and ε protect cases rather than patients."
         )
     yield from budgets.problems(subject, account)
     if account.sends_updates:
@@ -286,11 +293,11 @@ def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -
 
 def _risks(subject: Subject, account: Account) -> Iterator[str]:
     if account.may_bypass_gateway:
-        yield f"Foreign code may send scans past your gateway and its audit log: {subject.open_network}."
+        yield f"Custom code may send scans past your gateway and its audit log: {subject.open_network}."
     yield from claims.risks(account)
     if account.is_foreign and subject.is_network_unknown:
         yield (
-            "It is not known here whether a network policy lets the foreign code send scans past your gateway. "
+            "This review cannot see whether a network policy lets the custom code send scans past your gateway. "
             "If one does, no limit on this page holds. Check with fedward doctor."
         )
 

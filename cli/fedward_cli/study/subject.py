@@ -267,7 +267,7 @@ def _state(found: Manifest, spec: SiteJobSpec, admitted: ConditionDict) -> str:
         return "the job has ended, and needs no approval"
     if admitted.get("reason") == reasons.APPROVAL_PENDING:
         _, separator, outside_study = admitted.get("message", "").partition("; ")
-        return f"waits for your approval{separator}{outside_study}"
+        return f"waiting for your approval{separator}{outside_study}"
     states = {"True": "admitted by your policy without an approval", "False": "rejected by your policy"}
     return states.get(admitted.get("status", ""), "not decided yet")
 

@@ -43,8 +43,8 @@ def _cautions(plan: Plan) -> list[str]:
         return []
     return [
         "This classifier's updates show the mean image features of each class. In a small study, someone who has "
-        "patients' images can also work out who trained the model, and with which class. Secure aggregation and "
-        "minCases do not prevent this; only training.differentialPrivacy bounds it."
+        "patients' images can also work out who was in the training set, and their class. Secure aggregation and "
+        "minCases do not prevent this; only training.differentialPrivacy limits the risk."
     ]
 
 

@@ -22,11 +22,11 @@ def _settings(plan: Plan) -> str:
 
 
 def _outlines(plan: Plan, listed: Callable[[list[str]], str]) -> str:
-    return f"Outlines: {listed(list(plan.data.regions or ['tumour']))}"
+    return f"Ground-truth labels: {listed(list(plan.data.regions or ['tumour']))}"
 
 
 def _purpose(plan: Plan, listed: Callable[[list[str]], str]) -> str:
-    return f"outlines these structures in scans: {listed(spelt_out(plan.data.region_names))}"
+    return f"segments (outlines) these structures in scans: {listed(spelt_out(plan.data.region_names))}"
 
 
 def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:

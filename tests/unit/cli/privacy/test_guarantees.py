@@ -18,7 +18,7 @@ from fedward_node.gateway.audit_log.audit import AuditLog
 from fedward_operator.api.policy import InspectedDataset
 from fedward_protocol.privacy.loss import loss_of_updates
 
-HELD_OUT = "A chosen model can single out a held-out patient"
+HELD_OUT = "Scores are sent without noise, so a specially crafted model can single out"
 
 
 def segmentation(private):
@@ -31,7 +31,7 @@ def test_chosen_weights_without_rounds_get_no_reassurance():
     found = review(subject(plan, policy(privacy={"minCases": 10, "patientBudget": {"epsilon": 1}})))
     assert found.warnings[0].startswith(HELD_OUT)
     assert any("supplied weights" in each for each in found.warnings)
-    assert "nothing limits what its scores" in found.guarantee
+    assert "nothing limits what can be learnt about a patient from its scores" in found.guarantee
     assert "ε =" not in found.guarantee + loss_of(found)
 
 
@@ -66,7 +66,7 @@ def test_meaningless_noise_is_a_warning_and_never_a_protection(plan, patients, w
     inspected = InspectedDataset.model_construct(name="brats", complete=patients, patients=patients, inspected_at=None)
     found = review(subject(plan, inspected=inspected))
     assert warning in found.warnings[1]
-    assert "nothing limits what its updates" in found.guarantee
+    assert "nothing limits what can be learnt about a patient from its updates" in found.guarantee
     assert "which is no guarantee" in loss_of(found)
     assert "protects" not in found.leaving[0].protection
 
@@ -101,9 +101,11 @@ def test_another_seed_exposes_other_patients_of_a_private_job_with_exact_scores(
 @pytest.mark.parametrize(("quorum", "summed"), [(3, "as few as 3 of the 5 sites"), (5, "all 5 sites")])
 def test_a_masked_sum_is_shown_with_its_quorum_and_is_no_remedy_for_the_head(quorum, summed):
     found = review(subject(head(aggregation={"secure": True}, rounds={"quorum": quorum})))
-    assert found.leaving[0].protection == f"the hub sees only a sum of {summed}"
+    assert found.leaving[0].protection == f"with secure aggregation, the hub sees only a sum of {summed}"
     assert any("two sums can isolate" in each for each in found.warnings) == (quorum < 5)
-    assert any("who trained" in each and "only training.differentialPrivacy" in each for each in found.warnings)
+    assert any(
+        "who was in the training set" in each and "only training.differentialPrivacy" in each for each in found.warnings
+    )
 
 
 @pytest.mark.parametrize("share", ["name", "statistics"])
@@ -176,8 +178,8 @@ def job_file(folder, plan):
 @pytest.mark.parametrize(
     ("plan", "warning"),
     [
-        (head(), "who trained"),
-        (head(aggregation={"secure": True}, rounds={"quorum": 5}), "who trained"),
+        (head(), "who was in the training set"),
+        (head(aggregation={"secure": True}, rounds={"quorum": 5}), "who was in the training set"),
         (head({"targetEpsilon": 1, "delta": 0.9}), "rests on δ = 0.9"),
         (head({"targetEpsilon": 1}), HELD_OUT),
     ],
@@ -212,7 +214,7 @@ def test_the_model_card_says_what_its_epsilon_leaves_out(tmp_path):
 def test_the_model_card_states_an_epsilon_only_if_the_review_does(tmp_path, code, image, is_guaranteed):
     plan = head({"targetEpsilon": 8}, evaluation={"noise": {"epsilon": 4}}).model_copy(update=code)
     card = card_of(tmp_path, plan, image)
-    assert ("foreign code" not in review(subject(plan, image=image)).guarantee) == is_guaranteed
+    assert ("custom code" not in review(subject(plan, image=image)).guarantee) == is_guaranteed
     assert ("ε = 8" in card, "ε = 4" in card) == (is_guaranteed, is_guaranteed)
 
 

@@ -139,9 +139,9 @@ def test_no_more_leaves_an_external_site_if_all_others_are_external_too():
 
 
 def test_foreign_code_is_the_gravest_warning_and_is_written_out(tmp_path):
-    assert not any("Foreign code" in each for each in review(subject()).warnings)
+    assert not any("Custom code" in each for each in review(subject()).warnings)
     found = review(subject(plan_for(model=script(**{"nets.unet.py": "pass\n"}))))
-    assert found.warnings[0].startswith("Foreign code")
+    assert found.warnings[0].startswith("Custom code")
     write_code(found, tmp_path / "code")
     assert (tmp_path / "code/nets/unet.py").read_text() == "pass\n"
     with pytest.raises(InputError, match="leads out"):
@@ -155,7 +155,7 @@ def test_the_page_promises_nothing_that_depends_on_foreign_code(image):
     own = review(subject(plan_for(training=training), rules))
     model = {} if image else {"model": script()}
     foreign = review(subject(plan_for(training=training, **model), rules, image=image))
-    promises = ("noise that protects each patient", "5 or more patients", "do not leave.", "Patients all who")
+    promises = ("noise that protects each patient", "5 or more patients", "do not leave.", "Patients everyone in")
     doubts = ("can reveal that a patient took part", "your gateway cannot check that")
     for found, present, absent in ((own, promises, doubts), (foreign, doubts, promises)):
         shown = " ".join(as_text(found).split())
@@ -206,7 +206,7 @@ def test_a_built_in_model_is_measured_without_the_code_in_the_reviewers_folder(t
     (tmp_path / "job.yaml").write_text(yaml.safe_dump(job))
     (tmp_path / "numpy.py").write_text("raise SystemExit(1)")
     monkeypatch.chdir(tmp_path)
-    assert " MB out " in " ".join(command("review", "job.yaml").out.split())
+    assert " MB sent " in " ".join(command("review", "job.yaml").out.split())
 
 
 def test_an_export_has_the_decisions_and_counts_a_repeated_update_once(tmp_path, command):

@@ -90,7 +90,9 @@ def test_the_exported_audit_log_states_each_decision_on_a_study(event, facts):
     assert all(each in sentence for each in facts.values())
 
 
-@pytest.mark.parametrize("denial", ["no smallest group", "has not been counted", "without limit", "nothing else has"])
+@pytest.mark.parametrize(
+    "denial", ["no minimum group size", "has not been counted", "without limit", "nothing else has"]
+)
 def test_a_rule_of_an_unknown_policy_is_not_shown_as_absent(denial):
     def sheet(reviewed):
         return " ".join(as_text(review(as_study(reviewed))).lower().split())
