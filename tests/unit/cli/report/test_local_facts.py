@@ -113,3 +113,12 @@ def test_an_evaluation_is_named_after_its_model_and_dataset(tmp_path):
     facts = RunComparison([out, trained.out]).facts().rows
     assert ["model", "liver", "–"] in facts
     assert ["rounds", "–", "6 of 6"] in facts
+
+
+@pytest.mark.heavy
+def test_the_copy_for_mlflow_has_no_dots(tmp_path):
+    from fedward_cli.tracking.mlflow_run import _without_scans
+
+    page = write_report(local_run(tmp_path / "run"))
+    page.write_text(_without_scans(page.read_text("utf-8")), "utf-8")
+    assert dots(page) == []
