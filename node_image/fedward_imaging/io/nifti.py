@@ -100,7 +100,7 @@ def _check_length(stored: Any) -> None:
     count = math.prod(map(int, stored.dataobj.shape))
     length = Path(stored.file_map["image"].filename).stat().st_size
     if count * stored.dataobj.dtype.itemsize > _BEST_COMPRESSION * length:
-        raise unreadable(f"a file is cut short: it is too small for its {count:,} voxels", "copy or export it again")
+        raise unreadable(f"a file is truncated: it is too small for its {count:,} voxels", "copy or export it again")
 
 
 def _read_voxels(stored: Any) -> NDArray[Any]:

@@ -64,7 +64,7 @@ class StreamedVolume:
             for values, position in zip(read_nifti_slices(self._path), positions.ravel().tolist(), strict=True):
                 yield Slice(grid.to_ras(values), axis, position)
         except Exception as error:  # a damaged file makes its reader raise anything
-            raise unreadable("a file is cut short or damaged", "copy or export it again") from error
+            raise unreadable("a file is truncated or damaged", "copy or export it again") from error
 
 
 def stream_volume(path: Path) -> StreamedVolume | None:

@@ -82,7 +82,7 @@ def find_near_copies(signatures: Sequence[bytes], owners: Sequence[str]) -> list
     pairs = []
     for size in sorted(set(map(len, signatures)) - {0}):  # pictures and volumes
         chosen = [position for position, each in enumerate(signatures) if len(each) == size]
-        with phase("searching for near copies", len(chosen)) as advance:
+        with phase("searching for near-duplicates", len(chosen)) as advance:
             found = _search([signatures[each] for each in chosen], [owners[each] for each in chosen], advance)
             pairs += [Pair(chosen[each.first], chosen[each.second], each.similarity) for each in found]
     return sorted(pairs, key=lambda pair: -pair.similarity)

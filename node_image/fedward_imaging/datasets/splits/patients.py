@@ -182,7 +182,7 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
         message = "some cases are not covered by the patient pattern or mapping, so each counts as a separate patient"
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
     names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))
-    message = f"cases may belong to the same patient{_ACROSS_SPLITS}"
+    message = f"cases may be from the same patient{_ACROSS_SPLITS}"
     originals = {name: _match(_ROBOFLOW, name) or name for name in names}
     suspects = set(suspected_visits(sorted(set(originals.values()))))
     names = [name for name in names if originals[name] in suspects]
