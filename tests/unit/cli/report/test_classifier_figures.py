@@ -167,8 +167,10 @@ def test_each_score_is_exact_or_within_its_stated_error(tmp_path, min_cases, cas
     ).flat
     summary, *pages = texts(tmp_path)
     assert [("off by at most" in text) for text in pages] == [min_cases > 1] * 2
-    for text in (summary, *pages):
+    assert f"sensitivity {found / (found + missed):.3f}" in summary
+    for text in pages:
         assert f"malignant {found} {missed} benign {mistaken} {cleared}" in text
+    for text in (summary, *pages):
         assert ("≈" in text) == (min_cases > 1)
         assert "recognise the hospital instead" not in text
     by_site = [expected(run, "validation", site, "accuracy") for site in sites]
