@@ -99,8 +99,8 @@ def _explain_folder(source: Path, arguments: Sequence[str]) -> str:
         sites[name if name and name not in sites else f"site-{number}"] = folder
     options = " ".join(f"--site {name}={shlex.quote(str(folder))}" for name, folder in sites.items())
     return (
-        f"{source}: to train on folders of scans, write `{options}`; in a folder of sites, {SITES_RULE}; "
-        "a MONAI bundle would need a folder configs/"
+        f"{source}: to train on your scans, write `{options}`. "
+        f"This folder is not a MONAI bundle (it has no configs/), nor a folder of sites ({SITES_RULE})."
     )
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 
-SITES_RULE = "each sub-folder is a site if all have their own dataset.json or labels.csv, and only `test` names a split"
+SITES_RULE = "each sub-folder needs its own dataset.json or labels.csv, and no split name other than `test`"
 """The rule of `sites_in`, as error messages state it."""
 OPTIONAL_TEST = ".optional"
 """Marks a folder `test` that `data split` wrote without `--test`, so a job that cannot use it leaves it out."""

@@ -74,7 +74,7 @@ def train_all(
         if outcome.is_stopped:
             break
         later = len(missing) - number
-        left = f"; {in_words(fmean(durations) * (later + 1))} in all" if durations else ""
+        left = f"; {in_words(fmean(durations) * (later + 1))} in total" if durations else ""
         say(f"training {number} of {len(missing)}: {training}{left}")
         is_baseline = training.variant.kind != FEDERATED
         view = _TrainingView(new_view(), said, later=0 if durations else later, is_baseline=is_baseline)
