@@ -72,8 +72,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         )
         yield Leaving(what, "with the scores", groups, ("label_check",))
     if allowance.has_unsuitable_scans:
-        what = "Numbers of patients whose scans may not suit the model, by cause, such as a header without geometry"
-        yield Leaving(what, "with the test", groups, ("unsuitable_scans",))
+        yield _unsuitable_scans(account, groups)
     if account.sends_subgroups:
         yield _subgroups(account, groups)
     if account.share in _SHARED:
@@ -86,7 +85,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
     yield Leaving(f"Numbers of training{held_out}, unreadable and excluded cases", "at each connection", groups, counts)
     yield Leaving(
-        "Whether the dataset declares patient IDs, unannotated slices and a pixel size",
+        "Whether the dataset declares patient IDs, unannotated slices and a pixel size, and whether minCases applies",
         "at each connection",
         "not needed, as this is not patient data",
         ("traits",),
@@ -157,7 +156,13 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
     if allowance.has_test:
         content = "; ".join([content, *_only_in_test(account)])
         facts = (*parts, *_clinical_facts(account))
-        yield Leaving(f"Scores on your test patients: {content}", f"for one model{again}", groups, facts, 1)
+        protection = groups
+        if "rounded" in facts:
+            protection += (
+                "; a rounded sum can still roughly show one unnamed patient's score, such as that over half of a "
+                "tumour was missed"
+            )
+        yield Leaving(f"Scores on your test patients: {content}", f"for one model{again}", protection, facts, 1)
         if allowance.has_gains and allowance.has_updates:
             yield Leaving(
                 ("How much better the model is than one trained on your data alone"), "once", groups, ("gains",), 1
@@ -187,6 +192,14 @@ def _has_mistakes(account: Account, *, is_test: bool) -> bool:
     classes = classes_of(account.plan.data)
     has_matrix = account.is_foreign or any(len(each) >= FEWEST_CLASSES for each in classes)
     return has_matrix and account.allowance.most_classes > 0 and account.allowance.has_mistakes(is_test=is_test)
+
+
+def _unsuitable_scans(account: Account, groups: str) -> Leaving:
+    what = "Numbers of patients whose scans may not suit the model, by cause, such as a header without geometry"
+    protection = groups
+    if account.allowance.min_cases > 1:
+        protection += "; rounded down, but a count can show that all your patients are affected"
+    return Leaving(what, "with the test", protection, ("unsuitable_scans",))
 
 
 def _subgroups(account: Account, groups: str) -> Leaving:

@@ -59,6 +59,14 @@ def test_the_place_of_a_crash_is_listed_with_the_bits_that_it_can_carry(rules, i
     ] * is_listed
 
 
+def test_a_rounded_sum_is_listed_with_what_it_shows_of_one_patient():
+    plan = plan_for()
+    plan = plan.model_copy(update={"data": plan.data.model_copy(update={"test_fraction": 0.2})})
+    leaving = review(subject(plan, policy(privacy={"minCases": 5}))).leaving
+    (scores,) = (each for each in leaving if "rounded" in each.facts)
+    assert "one unnamed patient" in scores.protection
+
+
 def test_the_job_and_the_policy_together_protect_what_leaves():
     rules = policy(
         datasets=[{"name": "brats", "volume": VOLUME, "privacy": {"minCases": 10}}],
