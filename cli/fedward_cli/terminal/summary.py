@@ -11,6 +11,7 @@ from fedward_cli.records import REPORT, Result, Score, read_baselines
 from fedward_cli.records.confusion import PREDICTIVE_VALUES
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.report import wording
+from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.findings.course import has_local_tensors
 from fedward_cli.report.overview import STEPS_ALONE
 from fedward_cli.report.paired.tables import baseline_tables, summary_lines
@@ -103,6 +104,8 @@ def _scores(result: Result, folder: Path) -> Iterator[str | Table]:
         return
     shown = _shown_splits(result)
     yield ""
+    if result.only_tests:
+        yield run_title(folder, result)
     for split in shown:
         yield from _result(split, result)
     if not shown:
