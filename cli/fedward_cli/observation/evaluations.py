@@ -46,7 +46,7 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
         if test is not None:
             split: Split = "external" if site.is_external else "test"
             own = Summaries.read(test.summaries)
-            may_withhold = site.may_withhold and WITHHELD not in test.metrics
+            may_withhold = site.may_withhold_in_test(test.metrics)
             found[split][site.name] = SiteEvaluation(means(test.metrics), own, may_withhold=may_withhold)
     return found
 
@@ -132,13 +132,13 @@ def departures(history: History) -> Iterator[str]:
     if sites := [site.name for site in history.status.sites if WITHHELD in site.metrics]:
         yield Advice(
             f"the validation scores of {_listed(sites)} end early, {cause}; the model was chosen among the later "
-            "rounds by the other sites, or is the last one, without a chosen threshold",
+            "rounds by the other sites, or else without validation and without a tuned threshold",
             "evaluation.noise avoids this",
         )
     if only_samples := sorted((history.withheld & history.validation_of_best().keys()) - set(sites)):
         yield (
             f"a case went missing at {_listed(only_samples)}, so the scores of the validation sample end early; "
-            "the model was chosen among the later rounds by the other sites, or is the last one"
+            "the model was chosen among the later rounds by the other sites, or else without validation"
         )
     if sites := sorted({site for (site, _), test in history.tests.items() if WITHHELD in test.metrics}):
         yield f"the repeated test of {_listed(sites)} stays at the site, {cause}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Annotated, Literal
 
 from pydantic import Field
@@ -26,6 +27,7 @@ from fedward_protocol.plan import Ancestor
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
+from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.tasks import TASKS, BuiltInTask
 
 
@@ -114,6 +116,15 @@ class SiteResult(Record):
     def may_withhold(self) -> bool:
         """Whether the site has a `minCases`, or is too old to state that."""
         return Trait.MAY_WITHHOLD_SCORES in self.traits
+
+    def may_withhold_in_test(self, metrics: Collection[str]) -> bool:
+        """Return whether the model's results can be why the site's test has only these metrics."""
+        if WITHHELD in metrics:
+            return False
+        # A test with scores became too small only afterwards, through an opt-out.
+        if Trait.TEST_TOO_SMALL in self.traits and not metrics:
+            return False
+        return self.may_withhold
 
 
 class ModelRecord(Record):

@@ -144,7 +144,7 @@ def _released(run: FoldRun, site: str) -> SiteEvaluation:
     test = read_fold_test(run.folder, run.result, site)
     if test is None:
         raise NoPartitionError(f"the test of {site} is missing from {run.folder.run}; fetch or train {run.fold} again")
-    may_withhold = any(each.may_withhold for each in run.result.sites if each.name == site)
+    may_withhold = any(each.may_withhold_in_test(test.metrics) for each in run.result.sites if each.name == site)
     return SiteEvaluation(means(test.metrics), Summaries.read(test.summaries), may_withhold=may_withhold)
 
 

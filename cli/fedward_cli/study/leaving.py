@@ -84,12 +84,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     held_out = "" if allowance.noise else ", validation"
     counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
     yield Leaving(f"Numbers of training{held_out}, unreadable and excluded cases", "at each connection", groups, counts)
-    yield Leaving(
-        "Whether the dataset declares patient IDs, unannotated slices and a pixel size, and whether minCases applies",
-        "at each connection",
-        "not needed, as this is not patient data",
-        ("traits",),
-    )
+    yield from _traits(account)
     if allowance.has_crash_place:
         yield Leaving(
             "Where the custom code crashed: the error's type, a file of the job, a line number",
@@ -192,6 +187,19 @@ def _has_mistakes(account: Account, *, is_test: bool) -> bool:
     classes = classes_of(account.plan.data)
     has_matrix = account.is_foreign or any(len(each) >= FEWEST_CLASSES for each in classes)
     return has_matrix and account.allowance.most_classes > 0 and account.allowance.has_mistakes(is_test=is_test)
+
+
+def _traits(account: Account) -> Iterator[Leaving]:
+    allowance = account.allowance
+    yield Leaving(
+        "Whether the dataset declares patient IDs, unannotated slices and a pixel size, and whether minCases applies",
+        "at each connection",
+        "not needed, as this is not patient data",
+        ("traits",),
+    )
+    if allowance.states_small_test(account.plan):
+        what = f"Whether you have fewer than {allowance.min_cases} test patients"
+        yield Leaving(what, "at each connection", "only yes or no, without their number", ("traits",))
 
 
 def _unsuitable_scans(account: Account, groups: str) -> Leaving:

@@ -140,7 +140,12 @@ def _checkpoint(result: Result) -> Iterator[str]:
         yield result.ended_early
     if result.metric and result.model and result.model.round < result.rounds_done:
         metric = f"{wording.curve_cases(result)} {wording.title(result.metric)}"
-        yield f"Best checkpoint: round {result.model.round} of {result.rounds_done}, by {metric}."
+        chosen = f"round {result.model.round} of {result.rounds_done}"
+        if result.metric in result.metrics or any(result.metric in site.metrics for site in result.sites):
+            yield f"Best checkpoint: {chosen}, by {metric}."
+        else:
+            # A linear head that nobody has validated ends with its middle penalty.
+            yield f"Final model: {chosen}."
 
 
 def _sites(split: SplitScores, result: Result) -> Iterator[str | Table]:

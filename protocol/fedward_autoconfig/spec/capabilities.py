@@ -1,6 +1,6 @@
 """The features that the software versions at a job's sites support.
 
-The configuration rules ask for a capability, and only this module compares versions.
+The configuration rules ask for a capability, and never compare versions themselves.
 """
 
 from __future__ import annotations

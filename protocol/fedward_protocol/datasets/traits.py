@@ -24,6 +24,12 @@ class Trait(StrEnum):
     DISTANCES_IN_MILLIMETRES = "DistancesInMillimetres"
     MAY_WITHHOLD_SCORES = "MayWithholdScores"
     """The gateway adds this under `minCases`. The aggregator adds it for a gateway that is too old to do so."""
+    TEST_TOO_SMALL = "TestTooSmall"
+    """A program's test has fewer than `minCases` patients, so its scores stay whatever their values are."""
+
+
+GATEWAY_TRAITS = frozenset({Trait.MAY_WITHHOLD_SCORES, Trait.TEST_TOO_SMALL})
+"""The traits that follow from the hospital's policy, and that a trainer cannot claim."""
 
 
 def known_traits(codes: Container[str]) -> tuple[str, ...]:

@@ -23,6 +23,7 @@ from fedward_protocol import rpc
 from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
@@ -129,6 +130,8 @@ class Outgoing:
             hello.training_cases = 0
         if self._allowance.noise or is_small_group(self._patients("validation"), self._token.min_cases):
             hello.validation_cases = 0
+        if self._allowance.states_small_test(self._plan) and self._cohorts.is_too_small(self._token, "test"):
+            hello.traits.append(Trait.TEST_TOO_SMALL)
         counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
         cases = {name: getattr(hello, name) for name in counts}
         if hello.traits:

@@ -164,6 +164,19 @@ class Allowance:
     has_label_check: bool = False
     has_crash_place: bool = False
 
+    def states_small_test(self, plan: Plan) -> bool:
+        """Return whether the hub is told if the test has fewer than `minCases` patients.
+
+        It can then average a program's scores over the other sites, because the values have not excluded this one.
+        """
+        if plan.model.is_built_in:
+            # The labels decide there, and the statement would show whether they or the size were the reason.
+            return False
+        if self.noise:
+            # The noise protects the number of patients too.
+            return False
+        return self.has_test and self.min_cases > 1
+
     def has_mistakes(self, *, is_test: bool) -> bool:
         """Return whether cells of a classifier's confusion matrix may leave with exact histograms.
 

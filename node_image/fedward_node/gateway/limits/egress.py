@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Mapping
 
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.datasets.traits import Trait, known_traits
+from fedward_protocol.datasets.traits import GATEWAY_TRAITS, Trait, known_traits
 from fedward_protocol.job_token import Export
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError, describe
@@ -43,7 +43,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
     negotiate(SUPPORTED, message.versions)
     if not _SOFTWARE.fullmatch(message.software):
         raise RefusedError(Reason.MALFORMED, "the software's name is too long or has unusual characters")
-    traits = set(message.traits) - {Trait.MAY_WITHHOLD_SCORES}
+    traits = set(message.traits) - GATEWAY_TRAITS
     if min_cases > 1:
         traits.add(Trait.MAY_WITHHOLD_SCORES)
     return pb.Hello(

@@ -101,6 +101,11 @@ class Cohorts:
         """Return the number of patients in one split of a job's cohort; 0 if the job has no cohort."""
         return self._size(token, part).patients
 
+    def is_too_small(self, token: JobToken, part: Part) -> bool:
+        """Return whether a job has a cohort in which this split has fewer than `minCases` patients, or none."""
+        size = self._size(token, part)
+        return size.cases_by_patient is not None and size.patients < token.min_cases
+
     def announce(self, token: JobToken, validation_cases: int) -> None:
         """Remember the number of validation cases that a trainer has reported when it connected."""
         self._announced[token.job.uid] = validation_cases

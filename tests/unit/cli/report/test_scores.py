@@ -169,7 +169,12 @@ def test_a_site_that_lacks_a_metric_is_named_with_all_that_it_lacks(tmp_path):
 
 @pytest.mark.parametrize(
     ("traits", "validation_cases", "with_overall_figure"),
-    [(["MayWithholdScores"], 5, set()), (["MayWithholdScores"], 0, {"validation"}), ([], 5, {"validation", "test"})],
+    [
+        (["MayWithholdScores"], 5, set()),
+        (["MayWithholdScores"], 0, {"validation"}),
+        (["MayWithholdScores", "TestTooSmall"], 5, {"test"}),
+        ([], 5, {"validation", "test"}),
+    ],
 )
 def test_a_programs_score_has_no_overall_figure_if_its_value_may_have_kept_it_at_a_site(
     tmp_path, traits, validation_cases, with_overall_figure
@@ -295,6 +300,11 @@ def test_a_site_with_one_class_is_pooled_but_not_compared_with_training_alone(tm
 def test_the_summary_names_a_delivered_model_that_is_not_the_last(tmp_path, delivered, is_named):
     result = runs.result(metric="dice", model={"round": delivered, "digest": ""})
     assert ("Best checkpoint: round 2 of 6, by validation Dice." in achievements(result, tmp_path)) == is_named
+
+
+def test_a_model_that_no_score_has_selected_is_not_called_the_best(tmp_path):
+    result = runs.result(metric="log_loss", model={"round": 4, "digest": ""})
+    assert "Final model: round 4 of 6." in achievements(result, tmp_path)
 
 
 def test_the_duration_of_a_continued_run_is_not_given_as_that_of_all_rounds(tmp_path):
