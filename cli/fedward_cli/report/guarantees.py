@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.guarantee import Scope
 from fedward_cli.privacy.spent import UNPROTECTED, guarantee_of, patient_loss, score_loss, update_loss
 from fedward_cli.privacy.wording import summed_sites
 from fedward_cli.records import Network, Result, SiteResult
+from fedward_cli.tasks import commands_of
 
 
 def guarantee(site: SiteResult, result: Result) -> str:
@@ -55,3 +59,20 @@ def notes(result: Result) -> Iterator[str]:
     else:
         yield "The scores have no privacy guarantee, so they can reveal information about individual patients."
     yield f"{UNPROTECTED} They are outside any privacy guarantee."
+
+
+def task_notes(out: Path, result: Result) -> list[str]:
+    """Return the built-in task's own warnings about what its updates reveal, unless noise protected all of them."""
+    if all(_is_protected(site, result) for site in result.sites if site.nbytes_up):
+        return []
+    try:
+        plan = Folder(out).read_plan()
+    except (OSError, InputError):  # only a run's owner may open its plan
+        return []
+    commands = commands_of(plan)
+    return commands.cautions(plan) if commands else []
+
+
+def _is_protected(site: SiteResult, result: Result) -> bool:
+    losses = (patient_loss(site, result.network or Network()), update_loss(site))
+    return any(loss.is_meaningful for loss in losses if loss)

@@ -17,7 +17,7 @@ from fedward_cli.records import (
     read_rounds,
     shown_metric,
 )
-from fedward_cli.report import charts, data, overview, wording
+from fedward_cli.report import charts, data, guarantees, overview, wording
 from fedward_cli.report.charts import Line as Line
 from fedward_cli.report.charts import Plot as Plot
 from fedward_cli.report.charts import plot as plot
@@ -112,6 +112,7 @@ def _page(out: Path, result: Result, records: tuple[RoundRecord, ...], *, with_s
         is_2d=is_2d,
         configuration=read_configuration(out),
         filters=data.filters(records),
+        task_notes=guarantees.task_notes(out, result),
         timings=_timings(result, records),
         stages=data.STAGES,
     )

@@ -83,6 +83,7 @@ def _site(site: SiteResult, fields: Sequence[str]) -> list[object]:
     values = site.model_dump(exclude={"metrics"})
     for name in ("training_cases", "validation_cases", "spent_epsilon", "delta"):
         values[name] = values[name] or None  # 0 stands for unknown, or for no guarantee
+    values["traits"] = str(tuple(map(str, site.traits)))  # the released format, which programs parse
     return [values[name] for name in fields]
 
 

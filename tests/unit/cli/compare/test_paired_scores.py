@@ -168,6 +168,13 @@ def test_healthy_patients_alone_are_compared_by_their_false_alarms(tmp_path):
     (tables,) = tables_of(paired.shown, "patient")
     assert [row[1][:5] for row in tables.overall.rows] == ["0.000", "0.250"]
 
+    write_scores(tmp_path / "scores.csv", paired.scores, paired.healthy)
+    _, row = csv.DictReader((tmp_path / "scores-healthy.csv").read_text().splitlines())
+    assert (row["metric"], row["value"], row["difference"], row["patients"]) == ("false_alarms", "0.25", "0.25", "4")
+
+    write_scores(tmp_path / "scores.csv", ())
+    assert not (tmp_path / "scores-healthy.csv").exists()
+
 
 def test_the_csv_has_the_rows_of_version_0_7_and_begins_with_its_columns(tmp_path):
     paired = compare(tmp_path, [0.7, 0.8, 0.9, NAN, NAN], [0.9, 0.9, 0.9, 0, NAN])

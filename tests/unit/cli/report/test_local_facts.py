@@ -3,6 +3,7 @@
 import csv
 import json
 import re
+import shutil
 from types import SimpleNamespace
 
 import numpy as np
@@ -12,8 +13,10 @@ from tests.unit.imaging.segmentation.factories import a_plan
 
 import fedward
 from fedward.scores import CaseScores
+from fedward_cli import api
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.cohorts import key_file
+from fedward_cli.local.continuation import EARLIER
 from fedward_cli.local.erasure import SiteFiles
 from fedward_cli.records import Network, SiteResult
 from fedward_cli.records.result import Segmentation
@@ -89,6 +92,26 @@ def test_erasing_a_test_patient_removes_their_dot(tmp_path):
     assert files.copies_of([pseudonym(KEY, "bert")]) == []
 
 
+def test_erasing_a_test_patient_removes_the_dots_of_an_archived_report(tmp_path):
+    out = local_run(tmp_path / "run")
+    write_report(out)
+    archive = out / EARLIER / "rounds-6"
+    shutil.copytree(out, archive, ignore=shutil.ignore_patterns("examples", "trainers"))
+    assert dots(archive / "report.html") == [4, 50, 80]
+
+    for copy in SiteFiles(Folder(out), "north").copies_of([pseudonym(KEY, "bert")]):
+        copy.erase()
+
+    assert dots(archive / "report.html") == []
+
+
+@pytest.mark.parametrize(("traits", "cell"), [((), "()"), (("SlicesUndrawn",), "('SlicesUndrawn',)")])
+def test_the_traits_in_the_table_of_sites_have_the_format_of_version_0_9(tmp_path, traits, cell):
+    write_report(runs.write(tmp_path, runs.result(sites=runs.site_results(("north",), 6, traits=traits))))
+    (row,) = csv.DictReader((tmp_path / "tables/sites.csv").read_text().splitlines())
+    assert row["traits"] == cell
+
+
 def test_the_card_of_a_secure_run_counts_the_training_cases(tmp_path):
     out = local_run(tmp_path / "run", network=Network(is_secure=True), sites=(SiteResult(name="north", rounds=6),))
     write_report(out)
@@ -110,6 +133,7 @@ def test_an_evaluation_is_named_after_its_model_and_dataset(tmp_path):
     Folder(out).weights.symlink_to(trained.model)
 
     assert "<title>Evaluation of liver on north<" in write_report(out).read_text("utf-8")
+    assert str(api.open_run(out)).splitlines()[0] == "Evaluation of liver on north"
     facts = RunComparison([out, trained.out]).facts().rows
     assert ["model", "liver", "–"] in facts
     assert ["rounds", "–", "6 of 6"] in facts
