@@ -87,6 +87,7 @@ class Run:
 
     folder: Path
     result: Result = field(repr=False)
+    _has_printed_cautions: bool = field(default=False, repr=False, compare=False)
 
     @property
     def model(self) -> Path:
@@ -128,7 +129,8 @@ class Run:
         return _as_text(summary.whole_summary(self.result, self.folder))
 
     def _repr_html_(self) -> str:
-        return as_html(summary.whole_summary(self.result, self.folder))
+        printed = list(summary.findings(self.result, self.folder)) if self._has_printed_cautions else []
+        return as_html(summary.whole_summary(self.result, self.folder), printed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +153,7 @@ class Comparison:
     warnings: tuple[str, ...] = ()
     healthy: tuple[ComparedScore, ...] = field(default=(), repr=False)
     changes: tuple[str, ...] = field(default=(), repr=False)
+    _has_printed_cautions: bool = field(default=False, repr=False, compare=False)
 
     @property
     def report(self) -> Path:
@@ -161,13 +164,17 @@ class Comparison:
         return _as_text(self._summary())
 
     def _repr_html_(self) -> str:
-        return as_html(self._summary())
+        printed = list(self._cautions()) if self._has_printed_cautions else []
+        return as_html(self._summary(), printed)
+
+    def _cautions(self) -> Iterator[str]:
+        yield from (f"warning: {warning}" for warning in self.warnings)
+        yield from (f"note: {change}" for change in self.changes)
 
     def _summary(self) -> Iterator[str | Table]:
         counts_cases = any(run.result.counted == "case" for run in self.runs.values())
         yield from summary_parts(tables_of((*self.scores, *self.healthy), "case" if counts_cases else "patient"))
-        yield from (f"warning: {warning}" for warning in self.warnings)
-        yield from (f"note: {change}" for change in self.changes)
+        yield from self._cautions()
         yield from map(finding_line, bias_notes((run.result, run.folder) for run in self.runs.values()))
 
 
@@ -242,7 +249,7 @@ def run(
         arguments: the command-line arguments of the training program.
         include: shell patterns of further files that are sent to the sites with the training program.
         root: the top folder of the training program's project, as for `--root`.
-        effort: size and length of automatic training.
+        effort: the compute budget of an automatically configured job.
         targets: the columns of `labels.csv` to classify by, as for `--target`; without any, the task segments.
         lesion: the label of the masks whose lesion is classified, as for `--lesion`.
         quiet: print nothing: no progress, scores or warnings.
@@ -303,7 +310,7 @@ def _run_job(job: JobFile, out: Path | None, *, quiet: bool) -> Run:
         raise RunFailedError(finished)
     for line in [*summary.headlines(result), *summary.problems(result, folder, view.printed)]:
         view.say(line)
-    return finished
+    return replace(finished, _has_printed_cautions=not quiet)
 
 
 def _as_text(parts: Iterable[str | Table]) -> str:
@@ -389,11 +396,11 @@ def compare(
     if outcome.failures or not paired.is_complete:
         causes = [f"{training}: {cause}" for training, cause in outcome.failures.items()]
         raise ComparisonFailedError(comparison, [*causes, *paired.warnings])
-    for warning in (*compared.warnings, *paired.warnings):
+    for warning in (*compared.closing_warnings, *paired.warnings):
         new_view().say(f"warning: {warning}")
     for note in (*compared.changes, *notes_on(paired)):
         new_view().say(f"note: {note}")
-    return comparison
+    return replace(comparison, _has_printed_cautions=not quiet)
 
 
 def predict(

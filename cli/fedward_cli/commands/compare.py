@@ -131,7 +131,7 @@ def compare(
         typer.echo(printable(line))
     for note in (*compared.changes, *notes_on(paired)):
         print_note(note)
-    for warning in (*compared.warnings, *paired.warnings):
+    for warning in (*compared.closing_warnings, *paired.warnings):
         warn(f"warning: {warning}")
     for finding in bias_notes((run.result, run.folder) for run in outcome.completed):
         warn(finding_line(finding))

@@ -52,14 +52,19 @@ def findings(result: Result, folder: Path, printed: Sequence[str] = ()) -> Itera
     for finding in findings_of(result, folder):
         if is_for_report_only(finding):
             continue
-        if _is_needless_repeat(finding, printed):
+        if is_needless_repeat(finding, printed):
             earlier.append(finding.code)
             continue
         yield finding_line(finding)
         if finding.severity != "note":
             yield from _pages(finding, folder)
     if earlier:
-        yield f"warning: see {plural(len(earlier), 'earlier warning')} above ({', '.join(dict.fromkeys(earlier))})"
+        yield f"warning: {refer_to_earlier(earlier)}"
+
+
+def refer_to_earlier(codes: Sequence[str]) -> str:
+    """Return the reminder that replaces the warnings with these codes, which were printed before."""
+    return f"see {plural(len(codes), 'earlier warning')} above ({', '.join(dict.fromkeys(codes))})"
 
 
 def finding_line(finding: Finding) -> str:
@@ -67,7 +72,8 @@ def finding_line(finding: Finding) -> str:
     return f"{finding.severity}: {finding} [{finding.code}]"
 
 
-def _is_needless_repeat(finding: Finding, printed: Sequence[str]) -> bool:
+def is_needless_repeat(finding: Finding, printed: Sequence[str]) -> bool:
+    """Return whether a warning is among the `printed` messages, and casts no doubt on the scores."""
     if finding.severity != "warning" or finding.code in _UNDERMINING_SCORES:
         return False
     statement = finding.message.removesuffix(".").casefold()

@@ -59,9 +59,9 @@ class View:
 class RecordingView(View):
     """Forwards to another view and keeps its messages, so that the summary need not repeat them."""
 
-    def __init__(self, view: View) -> None:
+    def __init__(self, view: View, printed: list[str] | None = None) -> None:
         self._view = view
-        self.printed: list[str] = []
+        self.printed = [] if printed is None else printed
 
     def show(self, progress: Progress) -> None:
         self._view.show(progress)

@@ -30,7 +30,7 @@ from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
 from fedward_cli.records import DataWarning, read_warnings
 from fedward_cli.report.paired.scores import PairedScores
-from fedward_cli.terminal.view import View
+from fedward_cli.terminal.view import RecordingView, View
 
 DEFAULT_OUT = Path("runs/comparison")
 TEST_FRACTION = 0.2
@@ -42,6 +42,7 @@ class Compared:
     """The end of a comparison.
 
     `page` is None if no training has completed. `changes` names what the rows differ in besides their own fields.
+    `closing_warnings` are the `warnings` for a terminal, where some of them were printed before training.
     """
 
     outcome: Outcome
@@ -49,6 +50,7 @@ class Compared:
     page: Path | None
     warnings: tuple[str, ...] = ()
     changes: tuple[str, ...] = ()
+    closing_warnings: tuple[str, ...] = ()
 
 
 def compare(
@@ -83,7 +85,8 @@ def compare(
         raise InputError(f"{out}: is the folder of a single run; choose another --out")
     if find_spec("matplotlib") is None:
         raise InputError(f"the figures of a comparison need matplotlib; install it with: {install_command('node')}")
-    say = new_view().say
+    printed: list[str] = []
+    say = RecordingView(new_view(), printed).say
     if simulated_sites is None:
         _check_sites(request)
     with locked_comparison(out):
@@ -120,7 +123,7 @@ def compare(
         # A federated training checks the sites itself.
         first = trainings[0]
         checked = _review_sites(federated(first.fold), out, say) if first.variant.name in baselines else None
-        outcome = train_all(design, trainings, run, new_view)
+        outcome = train_all(design, trainings, run, lambda: RecordingView(new_view(), printed))
         check_copies(folders)  # each run checks too, but only when it begins
         paired = PairedScores(outcome.completed, reference_of([each.variant for each in trainings]))
         # A cause may name a patient, and the page must not.
@@ -129,7 +132,8 @@ def compare(
         warnings = tuple(warnings_of_runs(paired.trainings, job.data_folders(), baselines, checked))
         changes = tuple(further_changes([each.variant for each in trainings], paired.runs))
         page = write_comparison(out, paired, failures, warnings, changes) if outcome.completed else None
-        return Compared(outcome, paired, page, warnings, changes)
+        closing = tuple(warnings_of_runs(paired.trainings, job.data_folders(), baselines, checked, printed))
+        return Compared(outcome, paired, page, warnings, changes, closing)
 
 
 def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[DataWarning, ...] | None:

@@ -13,6 +13,7 @@ from fedward_cli.report.findings.data_sets import of_warnings
 from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.weaknesses import POOR_MODEL
+from fedward_cli.terminal.cautions import is_needless_repeat, refer_to_earlier
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
 from fedward_protocol.label_check.verdicts import WARNINGS
@@ -43,6 +44,7 @@ def warnings_of_runs(
     sites: Collection[str] | None = None,
     baselines: Collection[str] = (),
     checked: Sequence[DataWarning] | None = None,
+    printed: Sequence[str] = (),
 ) -> Iterator[str]:
     """Yield each cause of the runs' warnings once, with the variants that have it.
 
@@ -50,10 +52,12 @@ def warnings_of_runs(
         sites: the user's sites. Any other site of a run is a pool of their cases.
         baselines: the variants that train at one site, or on a pool.
         checked: the warnings about the user's sites, which count if no federated run has checked them.
+        printed: the messages that the command has printed so far. One line refers to the warnings among them.
     """
     federated = [run for run in runs if run.variant not in baselines]
+    warnings: list[tuple[Finding, str]] = []
     if not federated:
-        yield from (f"{each} [{each.code}]" for each in of_warnings(checked or ()) if each.severity != "note")
+        warnings += [(each, f"{each} [{each.code}]") for each in of_warnings(checked or ()) if each.severity != "note"]
     causes: list[_Cause] = []
     for run in sorted(runs, key=lambda each: each.variant in baselines):
         settled: set[str] = set()
@@ -68,7 +72,19 @@ def warnings_of_runs(
             if finding.severity != "note" and finding.code not in settled:
                 own = tuple(site for site in finding.sites if sites is None or site in sites)
                 _add(causes, finding.model_copy(update={"sites": own}), run)
-    yield from map(_text, causes)
+    warnings += [(cause.finding, _text(cause)) for cause in causes]
+    yield from _without_repeats(warnings, printed)
+
+
+def _without_repeats(warnings: Iterable[tuple[Finding, str]], printed: Sequence[str]) -> Iterator[str]:
+    earlier = []
+    for finding, text in warnings:
+        if is_needless_repeat(finding, printed):
+            earlier.append(finding.code)
+        else:
+            yield text
+    if earlier:
+        yield refer_to_earlier(earlier)
 
 
 def bias_notes(runs: Iterable[tuple[Result, Path]]) -> list[Finding]:

@@ -11,14 +11,16 @@ from tests.unit.imaging.datasets.classified_sites import site
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.text import check_text
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.class_findings import across_sites
-from fedward_cli.jobs.findings import describe_causes
+from fedward_cli.jobs.findings import DataFinding, describe_causes, in_full
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
 from fedward_cli.records import WARNINGS, DataWarning, Mean, Problem, Score, Warnings, read_result, write_record
 from fedward_cli.records.findings import TEST_EMPTY
+from fedward_cli.report import write_report
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
@@ -149,6 +151,27 @@ def test_a_comparison_has_each_cause_once_and_names_no_pool(tmp_path, checked_by
     assert sorted(line.split()[-1] for line in lines) == ["[LabelMapEmpty]", "[MasksMirrored]", "[PredictionsTooLarge]"]
     assert ("north, south: Empty. Draw. [LabelMapEmpty]" in lines) == (checked_by != "nothing")
     assert not any("other-sites" in line or "pooled:" in line for line in lines)
+
+
+def test_a_comparison_only_refers_to_a_data_warning_that_it_has_printed(tmp_path):
+    printed = list(in_full([DataFinding(each) for each in empty_masks("north", "south")]))
+
+    *others, reminder = warnings_of_runs([trained(tmp_path / "federated", "north", "south")], printed=printed)
+
+    assert sorted(line.split()[-1] for line in others) == ["[MasksMirrored]", "[PredictionsTooLarge]"]
+    assert "LabelMapEmpty" in reminder
+    assert "Draw." not in reminder
+
+
+@pytest.mark.parametrize(("nbytes_up", "warns"), [(1000, True), (0, False)])
+def test_report_and_card_state_what_the_updates_of_a_linear_head_reveal(tmp_path, nbytes_up, warns):
+    folder = Folder(tmp_path / "out")
+    folder.make()
+    folder.plan.write_bytes(classifier(tmp_path).plan().canonical())
+    runs.write(folder.out, runs.result(sites=runs.site_results(runs.SITES, 6, nbytes_up=nbytes_up)))
+
+    for page in (write_report(folder.out), folder.out / "model-card.md"):
+        assert ("mean image features of each class" in page.read_text("utf-8")) == warns
 
 
 def test_a_variant_that_learnt_nothing_is_not_hidden_behind_a_milder_warning(tmp_path):

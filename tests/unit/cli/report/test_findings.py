@@ -27,6 +27,7 @@ from fedward_cli.records import (
 )
 from fedward_cli.records.rounds import UpdateMeasure
 from fedward_cli.report.comparison import RunComparison
+from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.overall import direction_warning
@@ -295,6 +296,12 @@ def test_a_notebook_shows_the_scores_with_the_cautions_about_them(tmp_path):
         assert expected in str(run)
     comparison = api.Comparison(tmp_path, (), {("federated", 0): run, ("federated", 1): run})
     assert comparison._repr_html_().count("SlicesUndrawn") == 1
+
+
+def test_a_notebook_collapses_only_the_cautions_that_were_printed():
+    visible, collapsed = as_html(["warning: old", "warning: new"], printed=["warning: old"]).split("<details>")
+    assert visible.strip() == "<div>warning: new</div>"
+    assert "warning: old" in collapsed
 
 
 def test_a_shortened_table_of_sites_keeps_the_worst_one(tmp_path):
