@@ -52,7 +52,7 @@ class Task:
         rounds: number of rounds in the job.
         trains: whether to train; otherwise only metrics are wanted.
         evaluates: whether metrics of the received model are wanted.
-        tests: whether the model is the delivered one, to be scored on the test cases; see `submit_test`.
+        tests: whether the model is the final one, to be scored on the test cases; see `submit_test`.
         scores_sample: whether a built-in task scores only the validation patients of `evaluation.sampleFraction`.
         epochs: passes over the training data in this round; 0 where the task only evaluates or the job counts steps.
         steps: optimiser steps in this round; 0 where the task only evaluates or the job counts epochs.
@@ -227,7 +227,7 @@ class Task:
         self._is_answered = True
 
     def submit_test(self, metrics: Mapping[str, Metric]) -> None:
-        """Return the delivered model's metrics on the test cases, instead of `submit` where `tests` is true.
+        """Return the final model's metrics on the test cases, instead of `submit` where `tests` is true.
 
         Raises:
             RefusedError: this task is no test.

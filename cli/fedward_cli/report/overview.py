@@ -9,7 +9,7 @@ from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.scores.known_metrics import known_metric
 
-STEPS_ALONE = "Each site trained alone for the same number of steps; longer training could narrow the gap."
+STEPS_ALONE = "Alone, each site took as many steps as in the federation; more could narrow the gap."
 
 
 def scale(score: Score, result: Result) -> str:

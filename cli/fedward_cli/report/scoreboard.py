@@ -100,7 +100,7 @@ class SplitScores:
         unit = "site" if shown.statistic == "mean of sites" else "patient"
         return (
             f"The learning curves and checkpoint selection average over cases, which gives {self.name(*self.main)} "
-            f"{selected}. The {_value(shown)} in this table averages over {unit}s."
+            f"{selected}. The {_value(shown)} reported here averages over {unit}s."
         )
 
     def compared(self, site: str, metric: str, label: str = "") -> Score | None:

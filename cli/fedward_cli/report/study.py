@@ -87,7 +87,7 @@ def study_section(result: Result, board: list[SplitScores], settings: Mapping[st
         introduction = "The researcher described the study to the hospitals as follows. Fedward cannot check this."
         statement = [(name, text or "not stated") for name, text in stated.items()]
     elif settings:
-        introduction = 'The job states no title, purpose, contact or ethics approval. Add them to its field "study".'
+        introduction = 'The job states no title, purpose, contact or ethics approval. Set "study" in the job file.'
     else:
         introduction = "The study's title and purpose are unknown, because this folder lacks the plan."
     missing = [*_OF_EVERY_STUDY, *([_OF_A_CLASSIFIER] if result.roc else []), _FORMALITIES]

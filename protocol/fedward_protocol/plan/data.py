@@ -113,7 +113,7 @@ class Data(Frozen):
     test_fraction: (
         Annotated[
             float,
-            Field(gt=0, lt=1, description="Share of patients at each site on which only the delivered model is scored"),
+            Field(gt=0, lt=1, description="Share of patients at each site on which only the final model is scored"),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

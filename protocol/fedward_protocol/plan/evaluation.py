@@ -114,7 +114,7 @@ class Evaluation(Frozen):
             Field(
                 min_length=1,
                 max_length=255,
-                description="Sites of the job that do not train; they score the delivered model on all their cases",
+                description="Sites of the job that do not train; they score the final model on all their cases",
             ),
         ]
         | None
@@ -158,7 +158,7 @@ class Evaluation(Frozen):
                 gt=0,
                 le=1,
                 description="Built-in tasks: models are compared on this share of a large site's validation patients, "
-                "always the same ones, and only the delivered model is validated on all; 1 validates each on all",
+                "always the same ones, and only the final model is validated on all; 1 validates each on all",
             ),
         ]
         | None

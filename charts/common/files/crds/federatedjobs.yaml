@@ -281,7 +281,7 @@ spec:
                     exclusiveMaximum: true
                   testFraction:
                     type: number
-                    description: Share of patients at each site on which only the delivered model is scored
+                    description: Share of patients at each site on which only the final model is scored
                     minimum: 0
                     exclusiveMinimum: true
                     maximum: 1
@@ -1073,7 +1073,7 @@ spec:
                     maximum: 1088
                   externalSites:
                     type: array
-                    description: Sites of the job that do not train; they score the delivered model on all their cases
+                    description: Sites of the job that do not train; they score the final model on all their cases
                     minItems: 1
                     maxItems: 255
                     items:
@@ -1124,7 +1124,7 @@ spec:
                   sampleFraction:
                     type: number
                     description: 'Built-in tasks: models are compared on this share of a large site''s validation patients,
-                      always the same ones, and only the delivered model is validated on all; 1 validates each on all'
+                      always the same ones, and only the final model is validated on all; 1 validates each on all'
                     maximum: 1
                     minimum: 0
                     exclusiveMinimum: true
@@ -1503,7 +1503,7 @@ spec:
               metrics:
                 type: object
                 description: Over the validation cases of all sites, of the last evaluated model. With evaluation.sampleFraction,
-                  all scores are of samples until the delivered model is validated
+                  all scores are of samples until the final model is validated
                 maxProperties: 1088
                 additionalProperties:
                   type: number

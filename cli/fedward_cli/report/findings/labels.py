@@ -42,7 +42,7 @@ def label_findings(result: Result) -> Iterator[Finding]:
             sites=weak,
             message="The check for label errors was inconclusive, because the predictions matched the ground truth "
             "poorly. Either the model was too weak at that point, or many labels are wrong or swapped.",
-            remedy=f"If the scores are also poor, review the cases in {LABELS_PAGE}.",
+            remedy=f"If the final model also scores poorly, review the cases in {LABELS_PAGE}.",
         )
 
 

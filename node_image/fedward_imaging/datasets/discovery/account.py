@@ -65,7 +65,7 @@ class FileGroup:
     def __str__(self) -> str:
         if self.role is Role.UNUSED:
             more = f" and {self.count - len(self.examples)} more" if self.count > len(self.examples) else ""
-            return f"{self.count} file{'' if self.count == 1 else 's'} {self.why}: {', '.join(self.examples)}{more}"
+            return f"{_count_unused(self)}: {', '.join(self.examples)}{more}"
         if self.role in (Role.SCAN, Role.MASK):
             return f"{self.count} {self.role.removesuffix('s')} file{'' if self.count == 1 else 's'} ({self.place})"
         return listed(self.examples)
@@ -105,7 +105,7 @@ class Account:
         files = ", ".join(str(group) for group in self.files if group.role in (Role.SCAN, Role.MASK))
         parts = [files, *(f"{topic}: {source}" for topic, source in self.sources.items())]
         if unused := self.groups(Role.UNUSED):
-            parts.append("unused: " + listed(f"{group.count} {group.why}" for group in unused))
+            parts.append("unused: " + listed(map(_count_unused, unused)))
         return "; ".join(parts)
 
 
@@ -155,6 +155,16 @@ def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Cont
     folders = [given.resolve() if given.is_dir() else given.parent.resolve() for given in inputs]
     uses = {path: Role.DECLARATION for path in files if path.name == DESCRIPTION} | _uses_of(cases)
     return Account(_groups(Path(os.path.commonpath(folders)), files, uses))
+
+
+def _count_unused(group: FileGroup) -> str:
+    ending = "" if group.count == 1 else "s"
+    # The reasons are also values in JSON output, so they are reworded only here.
+    if group.why == Unused.TABLE:
+        return f"{group.count} spreadsheet file{ending}"
+    if group.why == Unused.NO_CASE:
+        return f"{group.count} file{ending} without a matching case"
+    return f"{group.count} file{ending} {group.why}"
 
 
 def _account_of_pool(folder: Folder) -> Account:

@@ -149,7 +149,7 @@ class FederatedJobStatus(Resource):
         None,
         max_length=MOST_JOB_METRICS,
         description="Over the validation cases of all sites, of the last evaluated model. With "
-        "evaluation.sampleFraction, all scores are of samples until the delivered model is validated",
+        "evaluation.sampleFraction, all scores are of samples until the final model is validated",
     )
     score: float | None = Field(None, description="Value of evaluation.metric")
     evaluated_round: int | None = Field(

@@ -352,7 +352,7 @@ def test_the_score_that_selected_the_model_is_named_where_the_table_differs(tmp_
     assert result.metrics == {"dice": pytest.approx((0.75 + 0.3) / 2)}
     summary, page, _ = texts(tmp_path)
     for text in (summary, page):
-        assert "over cases, which gives Dice 0.660. The 0.500 in this table averages over patients" in text
+        assert "over cases, which gives Dice 0.660. The 0.500 reported here averages over patients" in text
     (row, _) = csv.DictReader((tmp_path / "tables/rounds.csv").read_text().splitlines())
     assert float(row["overall"]) == pytest.approx(0.66)
 

@@ -32,6 +32,7 @@ def test_each_file_and_column_has_one_role(tmp_path):
         ("unused", "of another kind"): 1,
     }
     assert account.columns == {"scans": ("image",), "patients": ("patient",), "classes": ("grade",), "unused": ("age",)}
+    assert "1 spreadsheet file" in account.line()
     assert account.line().startswith(
         "4 scan files (img/*.png); classes: from Befunde.csv; patients: from Befunde.csv; split: "
         "automatic, by patient; "

@@ -56,7 +56,7 @@ def test_folders_give_the_split_and_equal_names_stay_apart(tmp_path):
         ("train_x", "training"),
         ("valid_x", "validation"),
     }
-    assert "12 for testing, without labels" in found.account.line()
+    assert "12 files for testing, without labels" in found.account.line()
 
 
 def test_folders_or_a_table_give_the_patients(tmp_path):
