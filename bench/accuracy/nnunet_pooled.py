@@ -75,6 +75,9 @@ def train(plans: dict[str, Any], description: dict[str, Any], task: dict[str, An
     trainer.num_epochs = EPOCHS
     trainer.num_iterations_per_epoch = task["steps"] // EPOCHS
     trainer.num_val_iterations_per_epoch = 1  # these only serve its log: the last checkpoint predicts
+    trainer.initialize()
+    if device.type == "cpu" and task["configuration"] != "2d":
+        trainer.network.to(memory_format=torch.channels_last_3d)  # the same convolutions, in less time
     maybe_load_checkpoint(trainer, continue_training=True, validation_only=False)
     trainer.run_training()
     os.environ.pop("nnUNet_n_proc_DA", None)

@@ -67,13 +67,15 @@ _SLICES = {
     "training.localEpochs": 3,
 }
 _SHORT = _SLICES | {"rounds.count": 10}
-_FULL = {
+_UNET = {
     "model.auto": {"effort": "full"},
     "model.network": {"name": "DynUNet", "args": {"filters": [8, 16, 32, 64]}},
     "training.batchSize": 2,
     "training.localEpochs": 1,
     "training.mirrorPrediction": False,
 }
+_ADAMW = {"training.optimizer.name": "AdamW"}
+_FULL = _UNET | _ADAMW
 _CLIPPED = _FULL | {"privacy.filters": [{"name": "normClip", "maxNorm": 5}]}
 _ROOTS = {"aggregation.weightExponent": 0.5, "aggregation.serverLearningRate": 1.5}
 _NO_MOMENTUM = {"aggregation.algorithm": "FedAvg"}
@@ -105,6 +107,7 @@ QUESTIONS = {
     "pooled": Question(_FEDERATIONS, _SLICES, other_deal="pooled"),
     "no-momentum": Question(_FEDERATIONS, _SLICES, _NO_MOMENTUM),
     "short-no-momentum": Question(_FEDERATIONS, _SHORT, _NO_MOMENTUM),
+    "adamw": Question(_FEDERATIONS, _UNET, _ADAMW),
     "full-equal-steps": Question(["unequal"], _FULL, _EQUAL_STEPS),
     "clipped-equal-steps": Question(["unequal"], _CLIPPED, _EQUAL_STEPS),
     "full-roots": Question(["unequal"], _FULL, _ROOTS),

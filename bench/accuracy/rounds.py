@@ -27,6 +27,7 @@ from bench.accuracy import hippocampus_volumes, scorer
 from bench.accuracy.data_sets import Sites, files_of
 from bench.accuracy.heart_slices import LABELS, TEST, dice_by_patient, patient_of, write_sites
 from bench.accuracy.hospitals import DATA, is_among
+from bench.accuracy.more_sites import deal_again
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_imaging.datasets.discovery.layouts import find_cases
@@ -37,7 +38,9 @@ NNUNET = "nnunet"
 LONGEST = "longest"
 _ROUND_STEPS = 321
 """A real plan's steps in a round at 13 sites. At three sites they are four times as many."""
-_MUON = {"training.optimizer.name": "Muon", "training.optimizer.weightDecay": 0.1}
+_ADAMW = {"training.optimizer.name": "AdamW"}
+"""The rules then also choose the usual weight decay of 0.01."""
+_MANY_SITES = 12
 _GEOMETRY = {
     "training.augmentation.probability": 0.7,
     "training.augmentation.rotation": 20,
@@ -50,18 +53,20 @@ _GEOMETRY = {
 """The augmentation of a quick job's network for slices."""
 _LENGTHS = ("short", "medium", LONGEST)
 _TARGETS = [
-    *((f"{length}-muon", length, 0.0) for length in _LENGTHS),
-    *((f"{length}-muon-geometry", f"{length}-muon", -0.01) for length in _LENGTHS),
-    ("longest-muon", NNUNET, 0.005),
-    ("longest-muon-geometry", NNUNET, 0.005),
+    *((length, f"{length}-adamw", 0.0) for length in _LENGTHS),
+    *((length, f"{length}-geometry", 0.0) for length in _LENGTHS),
+    (LONGEST, NNUNET, 0.005),
     (LONGEST, "quick", 0.0),
-    (LONGEST, NNUNET, -0.01),
     ("long-rounds", LONGEST, -0.005),
     (LONGEST, "longest-momentum", 0.0),
     ("long-rounds", "long-rounds-momentum", 0.0),
+    ("twelve-momentum", "twelve-plain", 0.0),
+    ("twelve-momentum", LONGEST, -0.01),
+    ("twelve-plain", LONGEST, -0.01),
+    ("wide", "wide-adamw", -0.005),
     ("pretrained-long", "quick", 0.0),
     ("pretrained-long", LONGEST, 0.0),
-    ("pretrained-long", NNUNET, -0.01),
+    ("pretrained-long", NNUNET, -0.005),
 ]
 """Two arms, and the least difference in Dice that the first should have from the second."""
 
@@ -101,6 +106,9 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     unet |= {"training.batchSize": size.batch_size}
     longest = unet | {"training.localSteps": size.steps}
     long_rounds = unet | {"training.localSteps": 1282, "rounds.count": size.rounds // 4}
+    twelve = longest | {"rounds.count": size.rounds // 4}
+    wide = unet | {"rounds.count": 15, "training.localSteps": 20, "aggregation.secure": True}
+    wide["model.network.args.filters"] = [each * FULL_FILTERS // size.filters[0] for each in size.filters]
     # Pictures of the small size would get another network and more steps than real ones do.
     pretrained = {"model.network.name": "MobileNetUNet", "model.network.pretrained": MOBILENET_V3.name}
     arms = {
@@ -111,11 +119,15 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "long-rounds": long_rounds,
         "longest-momentum": longest | {"aggregation.serverMomentum": 0.6},
         "long-rounds-momentum": long_rounds | {"aggregation.serverMomentum": 0.6},
+        "twelve-plain": twelve | {"aggregation.algorithm": "FedAvg"},
+        "twelve-momentum": twelve | {"aggregation.serverMomentum": 0.6},
+        "wide": wide,
+        "wide-adamw": wide | _ADAMW,
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
     }
     for length in _LENGTHS:
-        arms[f"{length}-muon"] = arms[length] | _MUON
-        arms[f"{length}-muon-geometry"] = arms[length] | _MUON | _GEOMETRY
+        arms[f"{length}-adamw"] = arms[length] | _ADAMW
+        arms[f"{length}-geometry"] = arms[length] | _GEOMETRY
     return arms
 
 
@@ -152,6 +164,8 @@ def _train(name: str, seed: int, size: Size, sites: Sites, folder: Path) -> dict
     own = folder / f"seed-{seed}" / name
     own.mkdir(parents=True, exist_ok=True)
     test = folder / "data" / TEST
+    if name.startswith("twelve"):
+        sites = deal_again(sites, _MANY_SITES, folder / "twelve")
     if name == NNUNET:
         _train_nnunet(size, sites, test, own)
     else:

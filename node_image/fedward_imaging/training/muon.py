@@ -13,6 +13,7 @@ import torch
 from torch import nn
 from torch.optim.adamw import adamw
 
+from fedward_protocol.plan.training import MUON_FEWEST_CHANNELS
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOMENTUM = 0.9
@@ -21,8 +22,6 @@ _STEP_SIZE = 0.4
 """Root mean square of a kernel's step at a learning rate of 1, so that AdamW's rates apply (Liu et al., 2025)."""
 _POLYNOMIAL = (3.4445, -4.7750, 2.0315)
 _ITERATIONS = 5
-_FEWEST_CHANNELS = 8
-"""A kernel with fewer inputs is depthwise, or reads the image."""
 
 
 def hidden_kernels(network: nn.Module) -> set[torch.Tensor]:
@@ -35,10 +34,11 @@ def hidden_kernels(network: nn.Module) -> set[torch.Tensor]:
     """
     layers = (each for each in network.modules() if isinstance(each, nn.Conv2d | nn.Conv3d))
     kernels: set[torch.Tensor] = {
-        each.weight for each in layers if each.bias is None and each.weight.shape[1] >= _FEWEST_CHANNELS
+        each.weight for each in layers if each.bias is None and each.weight.shape[1] >= MUON_FEWEST_CHANNELS
     }
     if not kernels:
-        detail = f"Muon needs convolutions with {_FEWEST_CHANNELS} inputs or more and no bias, and the network has none"
+        needed = f"convolutions with {MUON_FEWEST_CHANNELS} inputs or more and no bias"
+        detail = f"Muon needs {needed}, and the network has none"
         raise RefusedError(Reason.NETWORK_INVALID, f"{detail}; set training.optimizer.name to AdamW")
     return kernels
 

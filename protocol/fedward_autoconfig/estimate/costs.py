@@ -37,7 +37,7 @@ MOST_SPEEDUP = 4
 _WORK_PER_SECOND = 3e9
 """The speed of one CPU core, in the unit of `Topology.work`."""
 _MUON_STEP_S = 0.25
-"""What a step with Muon takes beyond its crops."""
+"""What a MobileNet's step with Muon takes beyond its crops. A DynUNet has too few layers for that to matter."""
 _BACKBONE_S = 0.2
 """One picture of `_BACKBONE_PIXELS`, or one crop of a probe, passes a frozen DINOv2 in this time."""
 _BACKBONE_PIXELS = 224**2
@@ -112,7 +112,7 @@ def site_costs(plan: Plan, site: Statistics, machine: Machine) -> Costs | None:
     else:
         batch_s /= machine.speedup
     step_s = batch_s
-    if plan.training.optimizer.name == "Muon" and not machine.has_gpu:
+    if plan.training.optimizer.name == "Muon" and not machine.has_gpu and not plan.model.network_row.fits_stages:
         step_s += _MUON_STEP_S / machine.speedup
 
     crop_s = PREDICTION_SHARE * batch_s / plan.training.batch_size

@@ -31,12 +31,13 @@ from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.networks.row import Tuning
 from fedward_protocol.plan import Percentile
+from fedward_protocol.plan.training import MUON_FEWEST_CHANNELS
 from fedward_protocol.tasks import SEGMENTATION
 
 _QUICK_WORK = 4.2e12
 """The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
 _MUON_ROUND_STEPS = 12
-"""The fewest steps that the largest site takes in a round if the optimiser is Muon."""
+"""The fewest steps that the largest site takes in a round if a pretrained network trains with Muon."""
 _SHORTEST_ROUND = 5
 """Fewest steps of a site in a round, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
@@ -62,6 +63,8 @@ _UNEQUAL_SITES = 1.5
 """Sites count as unequal if the largest has more than this many times the cases of the average site."""
 _MOST_EPOCHS = 1000
 _MOST_RATE = 5e-3
+_UNET_DECAY = 0.1
+"""The weight decay of a new DynUNet with Muon. Over a job at three sites, it adds up to about as much as nnU-Net's."""
 _MOST_SHARING_RATE = 2
 _LOGIT_SCALE = 4
 _MOST_SITES_FACTOR = 2
@@ -133,7 +136,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     if draft.is_private:
         schedule = replace(schedule, fewest_epochs=_FEWEST_PRIVATE_EPOCHS)
     elif draft.is_quick and not draft.has_noise:
-        round_steps = _MUON_ROUND_STEPS if _uses_muon(draft) else schedule.round_steps
+        round_steps = _MUON_ROUND_STEPS if draft.has_slice_network and _uses_muon(draft) else schedule.round_steps
         longest = growth * _affordable_steps(draft, geometry) / MOMENTUM_ROUNDS
         schedule = replace(schedule, round_steps=round_steps, longest_round=longest)
 
@@ -318,6 +321,8 @@ def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int])
         draft.choose("training.optimizer.lr", min(narrowing * schedule.learning_rate, _MOST_RATE), reason)
     else:
         draft.choose("training.optimizer.lr", schedule.learning_rate, f"for a U-Net at {draft.effort} effort")
+    if name == "Muon" and _trains_new_unet(draft):
+        draft.choose("training.optimizer.weightDecay", _UNET_DECAY, "a U-Net from random weights overfits with less")
     draft.choose("training.optimizer.weightDecay", 0.01 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
     reason = (
         "the server shortens the steps"
@@ -333,14 +338,20 @@ def _pretrained_tuning(draft: Draft) -> Tuning | None:
     return draft.network.tuning if is_pretrained else None
 
 
-def _uses_muon(draft: Draft) -> bool:
-    """Return whether the job trains with the optimiser Muon.
+def _trains_new_unet(draft: Draft) -> bool:
+    """Return whether a job without noise trains a DynUNet from random weights."""
+    return draft.network.fits_stages and draft.get("model.initial") is None and not draft.has_noise
 
-    That is so if it names no other optimiser, and either starts from a tuned, pretrained network without noise in its
-    updates, or has the settings for the sparse-vector filter `svt`.
-    """
-    is_open = draft.get("training.optimizer.name") in (None, "Muon")
-    return is_open and (_has_sparse_vector(draft) or (_pretrained_tuning(draft) is not None and not draft.has_noise))
+
+def _uses_muon(draft: Draft) -> bool:
+    """Return whether the job gets the optimiser Muon with the settings that were measured for it."""
+    if draft.get("training.optimizer.name") not in (None, "Muon"):
+        return False
+    if _trains_new_unet(draft):
+        filters: list[int] = draft.get("model.network.args.filters") or [FULL_FILTERS]
+        stages = len(draft.get("model.network.args.strides"))
+        return draft.can_use(Capability.MUON) and max(filters[:stages]) >= MUON_FEWEST_CHANNELS
+    return _has_sparse_vector(draft) or (_pretrained_tuning(draft) is not None and not draft.has_noise)
 
 
 def _narrowing(draft: Draft) -> float:

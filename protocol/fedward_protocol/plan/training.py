@@ -12,6 +12,9 @@ from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, 
 from fedward_protocol.plan.schedules import Schedule, decay
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
+MUON_FEWEST_CHANNELS = 8
+"""The fewest input channels of a kernel that Muon updates. One with fewer is depthwise, or reads the image."""
+
 
 class Optimizer(Frozen):
     """An optimiser by name, with its learning rate."""
