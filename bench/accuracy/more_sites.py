@@ -29,6 +29,7 @@ def deal_again(sites: Sites, count: int, folder: Path) -> Sites:
     description = json.loads((next(iter(sites.values())) / "dataset.json").read_text())
     description.pop("patients", None)
     description["patientPattern"] = "^([^_]+)"
+    description["validationFold"] = 0
     for number, site in enumerate(dealt.values()):
         split = {}
         for part, found in patients.items():

@@ -15,6 +15,14 @@ small:
   title: a small site alone
   training: alone
   site: 0.67  # two thirds down that ranking, such as the 9th of 13
+small-2:
+  title: a second small site alone
+  training: alone
+  site: 0.6
+small-3:
+  title: a third small site alone
+  training: alone
+  site: 0.75
 share-10:
   title: federated, sharing 10 %
   set:

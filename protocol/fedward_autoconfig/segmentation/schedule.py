@@ -322,7 +322,7 @@ def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int])
     else:
         draft.choose("training.optimizer.lr", schedule.learning_rate, f"for a U-Net at {draft.effort} effort")
     if name == "Muon" and _trains_new_unet(draft):
-        draft.choose("training.optimizer.weightDecay", _UNET_DECAY, "a U-Net from random weights overfits with less")
+        draft.choose("training.optimizer.weightDecay", _UNET_DECAY, "a stronger decay reduces a U-Net's overfitting")
     draft.choose("training.optimizer.weightDecay", 0.01 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
     reason = (
         "the server shortens the steps"
@@ -339,8 +339,8 @@ def _pretrained_tuning(draft: Draft) -> Tuning | None:
 
 
 def _trains_new_unet(draft: Draft) -> bool:
-    """Return whether a job without noise trains a DynUNet from random weights."""
-    return draft.network.fits_stages and draft.get("model.initial") is None and not draft.has_noise
+    """Return whether a job without noise trains a DynUNet from random weights, or adds a region to one."""
+    return draft.network.fits_stages and not only_refines(draft) and not draft.has_noise
 
 
 def _uses_muon(draft: Draft) -> bool:

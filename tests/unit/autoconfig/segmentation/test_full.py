@@ -104,6 +104,38 @@ def test_a_hospital_that_excludes_the_output_layer_sends_no_further_heads(patter
     assert set().union(*matches[1:]) == heads
 
 
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({}, ("Muon", 0.1)),
+        ({"aggregation": {"secure": True}}, ("Muon", 0.1)),
+        ({"training": {"optimizer": {"name": "AdamW"}}}, ("AdamW", 0.01)),
+        (PRIVATE, ("AdamW", 0.01)),
+        ({"privacy": {"filters": [{"name": "svt"}]}}, ("AdamW", 0.01)),
+        ({"model": {"initial": {"job": "earlier"}}}, ("AdamW", 0.01)),
+    ],
+)
+def test_only_a_new_unet_without_noise_gets_muon_and_a_strong_weight_decay(given, expected):
+    optimizer = plan_for(CT, CT, CT, **given).training.optimizer
+    assert (optimizer.name, optimizer.weight_decay) == expected
+
+
+def test_a_site_without_muon_keeps_adamw():
+    assert spec_for(CT, has_sites_of_0_3=True)["training"]["optimizer"]["name"] == "AdamW"
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(("filters", "expected"), [([2, 3, 7], "AdamW"), ([2, 3, 8], "Muon")])
+def test_the_trainer_accepts_the_optimiser_of_a_very_narrow_unet(filters, expected):
+    from fedward_imaging.segmentation.networks import build_network
+    from fedward_imaging.training.stepping import build_optimizer
+
+    plan = plan_for(CT, model={"network": {"name": "DynUNet", "args": {"filters": filters}}})
+    network = build_network(plan)
+    optimizer = build_optimizer(network, [{"params": list(network.parameters())}], plan.training, 1e-3)
+    assert type(optimizer).__name__ == expected
+
+
 def test_a_site_of_0_3_gets_neither_deep_supervision_nor_blur():
     spec = spec_for(CT, has_sites_of_0_3=True)
     assert "deep_supervision" not in spec["model"]["network"]["args"]

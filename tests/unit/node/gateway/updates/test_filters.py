@@ -208,6 +208,18 @@ def test_the_sparse_vector_releases_its_share_within_the_clip(update, keep, epsi
     assert release.cost.pure == pytest.approx(epsilon + 2 * count * epsilon)
 
 
+@pytest.mark.parametrize(
+    ("options", "least", "most"),
+    [({}, 0.08, 0.14), ({"threshold": 0.01, "epsilon1": 100, "epsilon2": 100}, 0.9, 1)],
+    ids=["defaults", "as in the manual"],
+)
+def test_the_sparse_vector_finds_the_largest_tenth_only_with_little_noise(options, least, most):
+    values = np.random.default_rng(0).normal(0, 0.005, 50_000).astype(np.float32)
+    is_large = np.abs(values) >= np.quantile(np.abs(values), 0.9)
+    left, _ = filtered({"w": values}, svt(keep=0.1, clip=0.01, **options))
+    assert least <= is_large[left != 0].mean() <= most
+
+
 def test_released_values_carry_laplace_noise_of_twice_the_clip_over_epsilon():
     left, release = filtered({"w": np.zeros(200_000, np.float32)}, svt(keep=1.0, clip=1.0, epsilon3=40.0))
     assert stats.kstest(left, stats.laplace(0, 2 / 40).cdf).pvalue > UNLIKELY
