@@ -79,15 +79,17 @@ def _download(weights: PretrainedWeights, *, only_cached: bool, again: bool = Fa
     try:
         from huggingface_hub import hf_hub_download, try_to_load_from_cache
 
-        is_cached = isinstance(try_to_load_from_cache(weights.name, _FILE, revision=weights.revision), str)
-        problem = None if (is_cached and not again) or only_cached else _connection_problem(weights)
-        if problem is None:
-            file = hf_hub_download(
-                weights.name, _FILE, revision=weights.revision, local_files_only=only_cached, force_download=again
-            )
-            return Path(file)
+        # `hf_hub_download` can send a request for its telemetry even if it needs no download.
+        cached = try_to_load_from_cache(weights.name, _FILE, revision=weights.revision)
+        if isinstance(cached, str) and not again:
+            return Path(cached)
+        problem = None if only_cached else _connection_problem(weights)
+        if not only_cached and problem is None:
+            return Path(hf_hub_download(weights.name, _FILE, revision=weights.revision, force_download=again))
     except Exception as error:  # the errors of its HTTP client differ between versions
         raise RefusedError(Reason.NETWORK_INVALID, f"{failure} ({type(error).__name__}); {_REMEDY}") from error
+    if only_cached:
+        raise RefusedError(Reason.NETWORK_INVALID, f"{failure} (only the cache may be used); {_REMEDY}")
     raise UnreachableError(Reason.NETWORK_INVALID, f"{failure} ({problem}); {_REMEDY}")
 
 

@@ -3,7 +3,10 @@
 import hashlib
 import http.server
 import json
+import os
 import socket
+import subprocess
+import sys
 import threading
 
 import numpy as np
@@ -235,6 +238,7 @@ def test_a_server_that_never_answers_gets_one_request(tmp_path, monkeypatch, cap
         monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", address + "/{repo_id}/{revision}/{filename}")
         monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
         monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+        monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
         monkeypatch.setattr(constants, "HF_HUB_ETAG_TIMEOUT", 0.2)
 
         assert start(tmp_path).plan.model.network.pretrained is None
@@ -244,6 +248,25 @@ def test_a_server_that_never_answers_gets_one_request(tmp_path, monkeypatch, cap
         with pytest.raises(BlockingIOError):
             silent.accept()
     assert "set FEDWARD_PRETRAINED" in capsys.readouterr().out
+
+
+@pytest.mark.torch
+def test_cached_weights_are_found_without_any_request(tmp_path):
+    cached = tmp_path / "hub/models--example--weights/snapshots" / ("a" * 40) / "model.safetensors"
+    cached.parent.mkdir(parents=True)
+    cached.write_bytes(b"weights")
+    weights = PretrainedWeights("example/weights", "a" * 40, hashlib.sha256(b"weights").hexdigest(), "MIT", "made up")
+    program = f"from fedward_imaging.training.pretrained import *; print(find_weights({weights!r}))"
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = f"http://127.0.0.1:{server.getsockname()[1]}"
+        variables = {"PATH": os.environ["PATH"], "HF_HOME": str(tmp_path), "HF_ENDPOINT": address}
+        found = subprocess.check_output([sys.executable, "-c", program], env=variables, text=True)
+
+        server.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            server.accept()
+    assert found.strip() == str(cached)
 
 
 @pytest.mark.torch
