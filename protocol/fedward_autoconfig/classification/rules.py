@@ -68,7 +68,7 @@ _PRIVATE_DISTANCE = 0.8
 _TRAINED_BLOCKS = 4
 _EPOCHS = 20
 _FEWEST_STEPS = 10
-"""The fewest steps of the largest site in a round, because the optimiser starts each round without history."""
+"""The fewest steps of the largest site in a round, because the optimiser state is reset in every round."""
 _MEGABYTES_PER_PICTURE = 12
 """The memory that one picture takes in each block that trains, in single precision."""
 _AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}

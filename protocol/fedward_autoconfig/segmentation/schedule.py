@@ -156,7 +156,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
         draft.explain("training.localSteps", obstacle)
     _explain_waiting(draft, steps, spares_link=most_rounds < schedule.rounds and max(steps) > schedule.round_steps)
     rounds = max(1, min(round(total_steps / sum(steps)), 2 * schedule.rounds))
-    rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
+    rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps across all sites: {limit}")
 
     _choose_optimizer(draft, schedule, samples)
     if draft.is_quick and draft.get("training.amp") is not False and draft.network.gains_from_bfloat16:
@@ -168,7 +168,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     choose_secure_sum(draft, samples)
     # At full effort, a tiny site's short rounds must not cost the large sites their warm-up.
     warmup = min(10, (min(steps) if draft.is_quick or draft.has_noise else int(fmean(steps))) // 5)
-    reason = "the optimiser starts each round without history" if warmup else "some rounds have too few steps for one"
+    reason = "the optimiser state is reset in every round" if warmup else "some rounds have too few steps for one"
     draft.choose("training.warmupSteps", warmup, reason)
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
@@ -231,7 +231,7 @@ def _total_steps(
     epoch = samples / geometry.batch_size
     limits = [(schedule.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
     if draft.is_quick:
-        reason = "the budget of a short training on two CPU cores"
+        reason = "the budget for a short run on two CPU cores"
         if growth > 1:
             reason = f"{growth:.2g} times {reason}, for so many cases and labels"
         limits.append((growth * _affordable_steps(draft, geometry), reason))
@@ -272,7 +272,7 @@ def _choose_round_length(
         if draft.is_private:
             reason = "the patients of small and of large sites are used equally often"
         else:
-            reason = "each site works in proportion to its cases, and the models are averaged often"
+            reason = "sites with more cases take more steps, and the models are averaged often"
         most_epochs = max(1, int(min(schedule.longest_round / sum(epoch_steps), _MOST_EPOCHS)))
         if uses_epochs:
             fewest = math.ceil(schedule.round_steps / max(epoch_steps)) if not draft.is_private else 1
@@ -298,8 +298,10 @@ def _explain_waiting(draft: Draft, steps: list[int], *, spares_link: bool) -> No
 
 def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int]) -> None:
     if _uses_muon(draft):
-        draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
-    name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
+        draft.choose("training.optimizer.name", "Muon", "this network converges in fewer steps than with AdamW")
+    name = draft.choose(
+        "training.optimizer.name", "AdamW", "converges quickly, even though its state is reset in every round"
+    )
     if name == "SGD":
         draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
     elif draft.network.is_transformer:
@@ -307,17 +309,17 @@ def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int])
     elif draft.get("model.network.args.linear"):
         draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
     elif tuning := _pretrained_tuning(draft):
-        reason = "larger steps erase what the encoder has learnt; the decoder gets twice this rate"
+        reason = "a higher learning rate would erase the encoder's pretraining; the decoder uses twice this value"
         factor = _sites_factor(samples) if _starts_from_tuned_encoder(draft) else 1
         rate = float(f"{factor * tuning.encoder_rate:.2g}")
         if rate > tuning.encoder_rate:
             reason = f"more than a single site's {tuning.encoder_rate:g}, because the sites share the steps"
-            reason += "; the decoder gets twice this rate"
+            reason += "; the decoder uses twice this value"
         draft.choose("training.optimizer.lr", rate, reason)
     elif only_refines(draft) or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", schedule.learning_rate / 5, "small steps preserve the initial weights")
     elif (narrowing := _narrowing(draft)) > 1:
-        reason = "Adam's best rate grows as a network gets narrower"
+        reason = "a narrower network needs a higher learning rate"
         draft.choose("training.optimizer.lr", min(narrowing * schedule.learning_rate, _MOST_RATE), reason)
     else:
         draft.choose("training.optimizer.lr", schedule.learning_rate, f"for a U-Net at {draft.effort} effort")
@@ -327,7 +329,7 @@ def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int])
     reason = (
         "the server shortens the steps"
         if schedule.decay == "constant"
-        else "small last steps let the sites' models converge"
+        else "a decaying learning rate helps the sites' models converge"
     )
     draft.choose("training.optimizer.schedule", schedule.decay, reason)
 

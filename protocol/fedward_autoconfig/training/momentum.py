@@ -9,7 +9,7 @@ from fedward_autoconfig.training.methods import wants_plain_mean
 
 MOMENTUM_ROUNDS = 15
 """A quick job's rounds are kept short enough for this many, so that momentum at the server has time to settle."""
-MOMENTUM_REASON = "averaging shortens the progress of a round; momentum makes up for it"
+MOMENTUM_REASON = "averaging the sites' models slows learning, and server momentum compensates for this"
 _MOST_MOMENTUM = 0.6
 _MOST_MEMORY = 0.25
 """A momentum of β averages over 1 / (1 - β) rounds. These are at most this share of all rounds."""
