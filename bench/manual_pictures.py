@@ -51,7 +51,7 @@ def draw_overview(out: Path) -> None:
     [prediction] = PREDICTIONS.glob(f"*{HOSPITALS[-1].name}*.nii.gz")
     scan = DATA / NEW / prediction.name.replace(".nii", "_0000.nii")
     _slice(axes, (73.5, 3.8, 25.1, 28.7), scan, prediction, has_outlines=True)
-    _text(axes, 86, 1.6, "The model outlines a new scan", 11)
+    _text(axes, 86, 1.6, "The model segments a new scan", 11)
     _text(axes, 78, 4.8, "synthetic MRI", 8, "white")
     figure.savefig(out, pil_kwargs={"quality": QUALITY})
 

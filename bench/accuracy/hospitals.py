@@ -75,7 +75,7 @@ def is_among(name: str, patterns: str) -> bool:
 
 def of_data_sets(source: Path, folder: Path, wanted: str, settings: Mapping[str, Any]) -> Iterator[Row]:
     """Train the federation on each dataset that is there."""
-    lines = ["| data | sites | test patients | network | CPU minutes | Dice (95 % interval) |", "|---" * 6 + "|"]
+    lines = ["| data | sites | test patients | network | CPU minutes | Dice (95% CI) |", "|---" * 6 + "|"]
     for name, (data, make_sites) in DATA_SETS.items():
         out = folder / name
         if (source / data).is_dir() and (is_among(name, wanted) or (out / f"{FEDERATED}.json").exists()):

@@ -1,4 +1,4 @@
-"""Coverage and width of the 95 % intervals, beside SciPy's bootstrap: `python -m bench intervals [RUN]...`.
+"""Coverage and width of the 95% CIs, beside SciPy's bootstrap: `python -m bench intervals [RUN]...`.
 
 Each RUN is the folder of a local segmentation. The Dice scores of its cases become a population, from which the
 simulated patients are drawn. Without a RUN, the populations are made-up scores and classifiers.

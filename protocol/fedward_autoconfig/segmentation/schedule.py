@@ -37,7 +37,7 @@ from fedward_protocol.tasks import SEGMENTATION
 _QUICK_WORK = 4.2e12
 """The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
 _MUON_ROUND_STEPS = 12
-"""The fewest steps that the largest site takes in a round if a pretrained network trains with Muon."""
+"""The fewest steps that the largest site takes in a round of a quick job with Muon."""
 _SHORTEST_ROUND = 5
 """Fewest steps of a site in a round, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
@@ -136,7 +136,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     if draft.is_private:
         schedule = replace(schedule, fewest_epochs=_FEWEST_PRIVATE_EPOCHS)
     elif draft.is_quick and not draft.has_noise:
-        round_steps = _MUON_ROUND_STEPS if draft.has_slice_network and _uses_muon(draft) else schedule.round_steps
+        round_steps = _MUON_ROUND_STEPS if _uses_muon(draft) else schedule.round_steps
         longest = growth * _affordable_steps(draft, geometry) / MOMENTUM_ROUNDS
         schedule = replace(schedule, round_steps=round_steps, longest_round=longest)
 
@@ -341,8 +341,11 @@ def _pretrained_tuning(draft: Draft) -> Tuning | None:
 
 
 def _trains_new_unet(draft: Draft) -> bool:
-    """Return whether a job without noise trains a DynUNet from random weights, or adds a region to one."""
-    return draft.network.fits_stages and not only_refines(draft) and not draft.has_noise
+    """Return whether a job at full effort and without noise trains a new DynUNet, or adds a region to one."""
+    # In `bench recipes`, Muon loses in rounds of a few steps, which a quick job has at many sites.
+    if draft.is_quick or draft.has_noise:
+        return False
+    return draft.network.fits_stages and not only_refines(draft)
 
 
 def _uses_muon(draft: Draft) -> bool:

@@ -17,7 +17,7 @@ from fedward_protocol.datasets.inspection import pack_statistics, unpack_statist
 RADIOGRAPHS = site((600, 400), (0.5, 0.5), labels=[lesion()])
 
 
-def test_a_mobilenet_gets_muon_and_with_it_fewer_steps_only_if_it_is_pretrained():
+def test_only_a_pretrained_mobilenet_gets_muon_and_with_it_fewer_steps():
     many = site((600, 400), labels=[lesion(thickness=90)], cases=200)
     muon = quick(many, many)
     adamw = quick(many, many, training={"optimizer": {"name": "AdamW"}})
@@ -27,6 +27,7 @@ def test_a_mobilenet_gets_muon_and_with_it_fewer_steps_only_if_it_is_pretrained(
     for other in (
         quick(many, many, model={"network": {"name": "MobileNetUNet"}}),
         quick(many, many, training={"differentialPrivacy": {"noiseMultiplier": 1}}),
+        quick(site(), site()),
     ):
         assert other.training.optimizer.name == "AdamW"
 
