@@ -52,7 +52,7 @@ class SiteFiles:
         elif selection.parts & {"validation", "test"} and any(copy.content is Content.SCORES for copy in at_trainer):
             # The report comes last, because it is drawn again from the scores that remain.
             copies += _in_report(self._folder.out, _PATIENT_DOTS, Content.UNNAMED_SCORES)
-        return copies
+        return _removing_first(self._folder.out / REPORT, copies)
 
     def copies_of_departed(self) -> list[Copy]:
         """Return the files outside the trainer's folder that hold data of patients who opted out during the run."""
@@ -114,6 +114,22 @@ def erase_departed(folder: Folder) -> None:
     for site in folder.read_plan().sites:
         files = SiteFiles(folder, site)
         files.erase(files.copies_of_departed(), Cause.OPT_OUT)
+
+
+def _removing_first(report: Path, copies: list[Copy]) -> list[Copy]:
+    """Make the erasure begin by deleting the report, if that is among the `copies` and will be written again.
+
+    The report is found only through the patient's other files, so a retry after an interruption would overlook it.
+    """
+    if all(copy.path != report for copy in copies):
+        return copies
+    first, *others = copies
+
+    def erase() -> None:
+        report.unlink(missing_ok=True)
+        first.erase()
+
+    return [Copy(first.path, first.content, erase), *others]
 
 
 def _in_report(out: Path, sign: bytes = _PICTURE, content: Content = Content.PICTURES) -> Iterator[Copy]:

@@ -81,6 +81,15 @@ def test_each_patient_has_a_dot_but_not_in_the_copy_for_others(tmp_path):
     assert dots(write_report_without_scans(out)) == []
 
 
+def test_an_interrupted_erasure_leaves_no_report_with_the_patient(tmp_path):
+    page = write_report(local_run(tmp_path / "run"))
+    files = SiteFiles(Folder(page.parent), "north")
+
+    files.copies_of([pseudonym(KEY, "bert")])[0].erase()
+
+    assert not page.exists()
+
+
 def test_erasing_a_test_patient_removes_their_dot(tmp_path):
     page = write_report(local_run(tmp_path / "run"))
     files = SiteFiles(Folder(page.parent), "north")
