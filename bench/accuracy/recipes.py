@@ -108,6 +108,7 @@ QUESTIONS = {
     "no-momentum": Question(_FEDERATIONS, _SLICES, _NO_MOMENTUM),
     "short-no-momentum": Question(_FEDERATIONS, _SHORT, _NO_MOMENTUM),
     "adamw": Question(_FEDERATIONS, _UNET, _ADAMW),
+    "longer-adamw": Question(["many"], _UNET | {"training.localEpochs": 3}, _ADAMW),
     "full-equal-steps": Question(["unequal"], _FULL, _EQUAL_STEPS),
     "clipped-equal-steps": Question(["unequal"], _CLIPPED, _EQUAL_STEPS),
     "full-roots": Question(["unequal"], _FULL, _ROOTS),
