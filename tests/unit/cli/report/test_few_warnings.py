@@ -101,9 +101,13 @@ def empty_masks(*names):
     return [DataWarning(code="LabelMapEmpty", sites=(name,), message="empty", remedy="Draw.") for name in names]
 
 
-def classifier(folder, *overrides):
+def classifier_job(folder, *overrides):
     sites = [f"{name}={site(folder / name, grade='ab' * 10)}" for name in ("north", "south")]
-    return configure_job(Request(None, sites, targets=["grade"], overrides=overrides).job(), print)
+    return Request(None, sites, targets=["grade"], overrides=overrides).job()
+
+
+def classifier(folder, *overrides):
+    return configure_job(classifier_job(folder, *overrides), print)
 
 
 def test_making_up_a_test_keeps_the_warnings_about_the_data_that_have_trained_the_model(tmp_path):
@@ -122,10 +126,11 @@ def test_a_warning_says_when_few_rounds_change_a_classifiers_method(tmp_path, ro
 
 
 def test_withheld_scores_are_predicted_only_before_the_run(tmp_path):
-    job = classifier(tmp_path)
+    job = classifier_job(tmp_path)
     north = job.policies["north"]
     strict = north.spec.model_copy(update={"privacy": north.spec.privacy.model_copy(update={"min_cases": 3})})
     job = replace(job, policies=job.policies | {"north": north.model_copy(update={"spec": strict})})
+    job = configure_job(job, print)
     (warning,) = set(job.cautions()) - set(job.cautions(has_run=True))
     assert re.search(r"north \(.*\) will probably withhold the validation scores", warning)
 
