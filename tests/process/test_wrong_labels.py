@@ -50,7 +50,8 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     north, south = read_result(out).sites
     assert (north.label_check.reason, south.label_check.reason) == ("NoCommonFault", "MasksMirrored")
     assert terminal.count(south.label_check.detail) == 2, "while the job runs, and in its summary"
-    findings = assert_same_findings(terminal, out)
+    findings = assert_same_findings(terminal, out, before_training=["SetAsideUnknown"])
+    assert terminal.count("SetAsideUnknown") == 2, "before training, and in a reminder"
     assert [(each.code, each.sites) for each in findings[:2]] == [
         ("MasksMirrored", ("south",)),
         ("LabelsContradicted", ("north",)),

@@ -17,14 +17,18 @@ MIRRORED = LabelVerdict(
 POOR = {"dice": Mean(sum=2.4, count=6), "hd95": Mean(sum=6, count=6), "too_large": Mean(sum=3, count=6)}
 
 
-def assert_same_findings(terminal, out):
-    """Check that all outputs have the findings of result.json, in their order and no others, and return them."""
+def assert_same_findings(terminal, out, before_training=()):
+    """Check that all outputs have the findings of result.json, in their order and no others, and return them.
+
+    The terminal's summary does not repeat the warnings with the codes `before_training`.
+    """
     findings = [each for each in read_result(out).findings if not each.shown_in]
     report = html.unescape((out / "report.html").read_text("utf-8"))
     card = (out / "model-card.md").read_text("utf-8").replace("\\", "")
     codes = {terminal: r"(?m) \[(\w+)\]$", report: r'data-finding="(\w+)"', card: r"(?m)^- \*\*\w+\*\* \((\w+)\)"}
+    summarised = [each for each in findings if not is_for_report_only(each) and each.code not in before_training]
     for text, pattern in codes.items():
-        expected = [each for each in findings if text is not terminal or not is_for_report_only(each)]
+        expected = summarised if text is terminal else findings
         assert re.findall(pattern, text) == [each.code for each in expected]
         for finding in expected:
             assert all(part in text for part in (finding.where, finding.message, finding.remedy))
