@@ -70,7 +70,7 @@ BAD = {
     "image cut short": (lambda root: cut(file(root, "t1c")), Reason.CASE_UNREADABLE, "truncated"),
     "a 2D label map": (lambda root: flatten(file(root, "seg")), Reason.CASE_UNREADABLE, "not a 3D image"),
     "a 2D image": (lambda root: flatten(file(root, "t1c")), Reason.CASE_UNREADABLE, "not a 3D image"),
-    "no NIfTI": (lambda root: file(root, "t1n").write_bytes(b"hello"), Reason.CASE_UNREADABLE, "no NIfTI"),
+    "no NIfTI": (lambda root: file(root, "t1n").write_bytes(b"hello"), Reason.CASE_UNREADABLE, "not a valid NIfTI"),
     "NaN": (lambda root: rewrite(file(root, "t1n"), lambda v: v * np.nan), Reason.CASE_UNREADABLE, "NaN"),
     "another shape": (lambda root: rewrite(file(root, "t2w"), lambda v: v[:-1]), Reason.AFFINE_MISMATCH, "resample"),
     "another place": (
