@@ -59,7 +59,13 @@ def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]
 
 def write_scores_by_run(path: Path, runs: Mapping[str, Sequence[Score]]) -> None:
     """Write the scores of several runs, with the name of the run in the first column."""
-    rows = ((name, *score.model_dump().values()) for name, scores in runs.items() for score in scores)
+    rows = []
+    for name, scores in runs.items():
+        for score in scores:
+            values = score.model_dump()
+            if score.mean_without:
+                values["mean_without"] = str(score.mean_without)  # the released format, which programs parse
+            rows.append((name, *values.values()))
     write_csv(path, ("run", *Score.model_fields), rows)
 
 

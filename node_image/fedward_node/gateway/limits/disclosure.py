@@ -165,9 +165,9 @@ class Allowance:
     has_crash_place: bool = False
 
     def states_small_test(self, plan: Plan) -> bool:
-        """Return whether the hub is told if the test has fewer than `minCases` patients.
+        """Return whether the gateway reports to the hub that a test has fewer than `minCases` patients.
 
-        It can then average a program's scores over the other sites, because the values have not excluded this one.
+        The hub can then average a program's scores over the other sites, because no value has excluded this one.
         """
         if plan.model.is_built_in:
             # The labels decide there, and the statement would show whether they or the size were the reason.

@@ -9,7 +9,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 
 async def is_stated(site, tested, *, is_program=True, epsilon=None):
-    """Return whether the hub hears of a small test, which the trainer always claims. None stands for no cohort."""
+    """Return whether the gateway reports a small test, which the trainer always claims. None means no cohort."""
     new_job(site, epsilon, classifies=False)
     if is_program:
         site.plan = site.plan.model_copy(update={"model": Model(script=Script(files={"train.py": "pass"}))})
