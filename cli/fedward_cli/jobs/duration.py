@@ -11,16 +11,18 @@ from fedward_autoconfig.estimate.phases import Phase, estimate_site
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
+from fedward_protocol.label_check.schedule import is_private
 from fedward_protocol.plan import Plan
 
 _SHORT_S = 600
+_FIRST_RESULT_S = 300
+_FIRST_ROUNDS = 6
 _QUICK = "For a first result in minutes, press Ctrl-C and start a run in a new folder with --effort quick"
 
 
 def announce_duration(job: JobFile, plan: Plan, say: Callable[[str], None]) -> None:
     """Show the duration of a new automatic job with the effort `full`, unless it is short."""
-    auto = job.given.get("model", {}).get("auto") or {}
-    if not (job.is_full_by_default or auto.get("effort") == "full") or job.site_data is None:
+    if not _is_full(job) or job.site_data is None:
         return
     work = _work_by_site(plan, job.site_data)
     steps = sum(each.steps for each in work.values())
@@ -36,6 +38,31 @@ def announce_duration(job: JobFile, plan: Plan, say: Callable[[str], None]) -> N
         f"{cause}: about {steps:,} training steps, which take {estimated_duration(plan, job.site_data)}. "
         f"A measured estimate appears once training runs. {_QUICK}"
     )
+
+
+def shorter_run(job: JobFile) -> str | None:
+    """Return the options that give a first result sooner, if an automatic job would take long on this machine's CPU."""
+    if job.configuration is None or job.site_data is None or "count" in job.given.get("rounds", {}):
+        return None
+    plan = job.plan()
+    required = [rule for policy in job.policies.values() for rule in policy.spec.privacy.required_filters]
+    # A private trial would spend privacy budget that the real training needs.
+    if machine.site_cards(plan) or is_private(plan, required):
+        return None
+    work = _work_by_site(plan, job.site_data)
+    if not any(each.steps for each in work.values()) or (_cpu_seconds(plan, work) or 0) < _FIRST_RESULT_S:
+        return None
+    options = f"--rounds {_FIRST_ROUNDS}"
+    if _is_full(job):
+        options = f"--effort quick {options}"
+    elif plan.rounds.count < 2 * _FIRST_ROUNDS:
+        return None
+    return f"for a faster but less accurate first result, use `fedward run` with {options}"
+
+
+def _is_full(job: JobFile) -> bool:
+    auto = job.given.get("model", {}).get("auto") or {}
+    return job.is_full_by_default or auto.get("effort") == "full"
 
 
 def estimated_duration(plan: Plan, found: SiteData | None) -> str:

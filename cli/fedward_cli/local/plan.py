@@ -11,7 +11,7 @@ from typing import Any
 
 from fedward import forkserver, tensor_roles
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.duration import estimated_duration, estimated_phases
+from fedward_cli.jobs.duration import estimated_duration, estimated_phases, shorter_run
 from fedward_cli.jobs.findings import SiteData, in_full
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
@@ -152,6 +152,8 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield from (f"warning: {each}" for each in subgroup_warnings(job, job.plan()))
         yield from (f"warning: {each}" for each in memory_warnings(job, job.plan()))
     yield from (f"note: {note}" for note in notes(job))
+    if shorter := shorter_run(job):
+        yield f"note: {shorter}"
     if job.needs_hub:
         yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"
     elif missing := _missing_packages(job):

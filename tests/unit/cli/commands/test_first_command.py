@@ -23,6 +23,7 @@ from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.duration import announce_duration
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.devices import announcement
+from fedward_cli.local.plan import caveats
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.pretrained import PretrainedWeights
 from fedward_protocol.reasons import RefusedError
@@ -144,6 +145,33 @@ def test_full_on_a_cpu_is_announced_with_a_warning(install_cards, tmp_path):
     announce_duration(job, job.plan(), lines.append)
 
     assert [line.startswith("warning") and "days" in line for line in lines] == [True]
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(
+    ("free", "settings", "options"),
+    [
+        ([], [], ["--rounds 6"]),
+        ([], ["model.auto.effort=full"], ["--effort quick --rounds 6"]),
+        ([], ["rounds.count=100"], []),
+        ([], ["training.localSteps=1000"], []),
+        ([], ["training.patch=[16,16,16]"], []),
+        ([], ["model.auto.effort=full", "evaluation.noise={epsilon: 8, delta: 0.000001}"], []),
+        ([40 * GIB], [], []),
+    ],
+    ids=["quick", "full", "own rounds", "few rounds", "short", "private", "gpu"],
+)
+def test_the_plan_of_a_long_run_on_a_cpu_suggests_a_shorter_one(
+    free, settings, options, install_cards, tmp_path, monkeypatch
+):
+    install_cards(free)
+    monkeypatch.setenv("OMP_NUM_THREADS", "1")
+    settings = ["training.patch=[64,64,64]", *settings]
+    job = configure_job(load_job(None, settings, {"north": sites.site(tmp_path)}, spec=sourceless_spec()), print)
+
+    notes = [line for line in caveats(job) if "first result" in line]
+
+    assert [note[note.index("--") :] for note in notes] == options
 
 
 @pytest.mark.torch
