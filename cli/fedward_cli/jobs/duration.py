@@ -42,7 +42,7 @@ def announce_duration(job: JobFile, plan: Plan, say: Callable[[str], None]) -> N
 
 def shorter_run(job: JobFile) -> str | None:
     """Return the options that give a first result sooner, if an automatic job would take long on this machine's CPU."""
-    if job.configuration is None or job.site_data is None or "count" in job.given.get("rounds", {}):
+    if job.configuration is None or job.site_data is None or _sets_length(job):
         return None
     plan = job.plan()
     required = [rule for policy in job.policies.values() for rule in policy.spec.privacy.required_filters]
@@ -58,6 +58,11 @@ def shorter_run(job: JobFile) -> str | None:
     elif plan.rounds.count < 2 * _FIRST_ROUNDS:
         return None
     return f"for a faster but less accurate first result, use `fedward run` with {options}"
+
+
+def _sets_length(job: JobFile) -> bool:
+    given = {*job.given.get("rounds", {}), *job.given.get("training", {})}
+    return not given.isdisjoint({"count", "localSteps", "localEpochs"})
 
 
 def _is_full(job: JobFile) -> bool:

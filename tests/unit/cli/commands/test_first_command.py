@@ -154,12 +154,13 @@ def test_full_on_a_cpu_is_announced_with_a_warning(install_cards, tmp_path):
         ([], [], ["--rounds 6"]),
         ([], ["model.auto.effort=full"], ["--effort quick --rounds 6"]),
         ([], ["rounds.count=100"], []),
-        ([], ["training.localSteps=1000"], []),
+        ([], ["model.auto.effort=full", "training.localSteps=1000"], []),
+        ([], ["training.batchSize=64"], []),
         ([], ["training.patch=[16,16,16]"], []),
         ([], ["model.auto.effort=full", "evaluation.noise={epsilon: 8, delta: 0.000001}"], []),
         ([40 * GIB], [], []),
     ],
-    ids=["quick", "full", "own rounds", "few rounds", "short", "private", "gpu"],
+    ids=["quick", "full", "own rounds", "own steps", "few rounds", "short", "private", "gpu"],
 )
 def test_the_plan_of_a_long_run_on_a_cpu_suggests_a_shorter_one(
     free, settings, options, install_cards, tmp_path, monkeypatch
