@@ -30,6 +30,7 @@ from bench.accuracy.hospitals import DATA, is_among
 from bench.accuracy.more_sites import deal_again
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
+from fedward_autoconfig.training.momentum import LONGEST_ADVANCE
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.splits.split import divide
 from fedward_protocol.pretrained import MOBILENET_V3
@@ -67,6 +68,8 @@ _TARGETS = [
     ("pretrained-long", "quick", 0.0),
     ("pretrained-long", LONGEST, 0.0),
     ("pretrained-long", NNUNET, -0.005),
+    ("pretrained-decay", LONGEST, 0.0),
+    ("pretrained-decay", NNUNET, -0.005),
 ]
 """Two arms, and the least difference in Dice that the first should have from the second."""
 
@@ -105,7 +108,7 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     unet = full | {"model.network.name": "DynUNet", "model.network.args.filters": size.filters}
     unet |= {"training.batchSize": size.batch_size}
     longest = unet | {"training.localSteps": size.steps}
-    long_rounds = unet | {"training.localSteps": 1282, "rounds.count": size.rounds // 4}
+    long_rounds = unet | {"training.localSteps": 4 * size.steps, "rounds.count": size.rounds // 4}
     twelve = longest | {"rounds.count": size.rounds // 4}
     wide = unet | {"rounds.count": 15, "training.localSteps": 20, "aggregation.secure": True}
     wide["model.network.args.filters"] = [each * FULL_FILTERS // size.filters[0] for each in size.filters]
@@ -123,11 +126,16 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "twelve-momentum": twelve | {"aggregation.serverMomentum": 0.6},
         "wide": wide,
         "wide-adamw": wide | _ADAMW,
+        # Sites above the cap have the least room in the secure sum, and the first round changes the weights most.
+        "wide-overflow": wide | {"rounds.count": 1, "training.localSteps": 4 * _ROUND_STEPS, "training.weightCap": 32},
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
     }
+    arms["pretrained-decay"] = arms["pretrained-long"] | _GEOMETRY | {"training.optimizer.weightDecay": 0.1}
     for length in _LENGTHS:
         arms[f"{length}-adamw"] = arms[length] | _ADAMW
         arms[f"{length}-geometry"] = arms[length] | _GEOMETRY
+    if size.steps < LONGEST_ADVANCE:  # the rules then choose momentum themselves
+        del arms["longest-momentum"]
     return arms
 
 
@@ -155,7 +163,8 @@ def rows(
         for name in names:
             if runs := [json.loads(path.read_text())[part] for path in folder.glob(f"{name}.*.json")]:
                 dice[name] = {patient: fmean(run[patient] for run in runs) for patient in runs[0]}
-                yield Row(f"{part} Dice: {name}", fmean(dice[name].values()), f"(seeds: {len(runs)})")
+                by_seed = ", ".join(sorted(f"{fmean(run.values()):.3f}" for run in runs))
+                yield Row(f"{part} Dice: {name}", fmean(dice[name].values()), f"(each seed: {by_seed})")
         yield from _compared(part, dice)
 
 
@@ -175,7 +184,7 @@ def _train(name: str, seed: int, size: Size, sites: Sites, folder: Path) -> dict
 
 
 def _compared(part: str, dice: Mapping[str, Mapping[str, float]]) -> Iterator[Row]:
-    """Yield the differences between arms, paired by patient, with their 95% CIs."""
+    """Yield the differences between arms, paired by patient. Their 95% CIs leave out the variance between seeds."""
     for first, second, least in _TARGETS:
         if dice.keys() >= {first, second}:
             differences = [score - dice[second][patient] for patient, score in dice[first].items()]
@@ -188,7 +197,8 @@ def _validation_dice(folder: Path) -> dict[str, float]:
     """Return each validation patient's mean over slices. A label counts in a slice if it is drawn or found there."""
     scores = defaultdict(list)
     if folder.name == NNUNET:
-        for case in json.loads((folder / "validation" / "summary.json").read_text())["metric_per_case"]:
+        summary = json.loads((folder / "validation" / "postprocessed" / "summary.json").read_text())
+        for case in summary["metric_per_case"]:
             if labels := [each["Dice"] for each in case["metrics"].values() if not math.isnan(each["Dice"])]:
                 scores[patient_of(Path(case["reference_file"]).name)].append(fmean(labels))
     for table in folder.glob("run/run/trainers/*/cases.csv"):
