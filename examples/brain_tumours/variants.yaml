@@ -27,6 +27,10 @@ share-10:
   title: federated, sharing 10 %
   set:
     privacy.filters: [{name: percentile, keep: 0.1}]
+svt:
+  title: federated, sparse vector technique
+  set:
+    privacy.filters: [{name: svt, keep: 0.4, clip: 0.01}]
 private:
   title: federated, ε = 8
   set:
@@ -37,12 +41,8 @@ shared-noise:
     training.differentialPrivacy.targetEpsilon: 8
     training.differentialPrivacy.sharedNoise.colludingSites: 1
 
-# The paper's other two ways to share less. Remove the # to add them.
+# The paper also shares a larger part. Remove the # to add that.
 # share-40:
 #   title: federated, sharing 40 %
 #   set:
 #     privacy.filters: [{name: percentile, keep: 0.4}]
-# svt:
-#   title: federated, sparse vector technique
-#   set:
-#     privacy.filters: [{name: svt, keep: 0.4, clip: 0.01}]
