@@ -19,6 +19,7 @@ from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended, pytest.mark.thorough]
 
+UNFAMILIAR_IN_0_6 = "unlike those that trained"
 PRIVATE_HEAD = (
     "model.network={name: DINOv2Probe, pretrained: facebook/dinov2-small}",
     "training={patch: [32, 32], differentialPrivacy: {targetEpsilon: 8}}",
@@ -61,19 +62,19 @@ def check_predictions_are_the_same(root):
     for source in ("out", "out/bundle", "kept"):
         fedward("predict", root / source, root / "scans", "--out", root / "now")
         assert (root / "now/usual.png").read_bytes() == (root / "then/usual.png").read_bytes()
-        assert unfamiliar(root / "now") == unfamiliar(root / "then")
+        assert unfamiliar(root / "now", UNFAMILIAR) == unfamiliar(root / "then", UNFAMILIAR_IN_0_6)
         shutil.rmtree(root / "now")
 
 
-def unfamiliar(results):
-    return [row["case"] for row in models.table(results) if UNFAMILIAR in row.get("note", "")]
+def unfamiliar(results, note):
+    return [row["case"] for row in models.table(results) if note in row.get("note", "")]
 
 
 @pytest.mark.usefixtures("segmentation_server")
 def test_a_model_with_a_coarse_profile_notes_the_same_scans_and_takes_more_rounds(kept):
     published(MOBILENET_V3)
     run = train_and_predict(kept)
-    assert unfamiliar(kept.path / "then") == ["stripes"]
+    assert unfamiliar(kept.path / "then", UNFAMILIAR_IN_0_6) == ["stripes"]
     check_predictions_are_the_same(kept.path)
     folder = Folder(kept.path / "out")
     logged = verify(folder.audit("north"))
