@@ -49,11 +49,14 @@ SMALL_GRIDS: Mapping[str, Settings] = {
     "glioblastoma": {"training.patch": [48, 48, 1], "training.spacing": [3.5, 3.5, 15.5]},
     "breast-ultrasound": {"training.patch": [48, 48], "training.resize": True},
 }
+_EXTERNAL = "external"
+"""The deal that leaves the second largest hospital out of the training, and scores all of its cases."""
 DEALS = {
     "pooled": (104,),
     "few": (32, 24, 24, 24),
     "many": (8,) * 13,
     "unequal": (44, 16, 12, 8, 7, 7, 4, 4, 2),
+    _EXTERNAL: (20, 20, 20),
 }
 """The training cases of each site. They are dealt in the order of the real hospitals, so that the sites differ."""
 _FEDERATIONS = ("few", "many", "unequal")
@@ -74,13 +77,26 @@ _UNET = {
     "training.localEpochs": 1,
     "training.mirrorPrediction": False,
 }
+_NO_BLUR = {"training.augmentation.noise": 0, "training.augmentation.blur": 0}
+AUGMENTATION_IN_3D = {
+    "training.augmentation.noise": 0.1,
+    "training.augmentation.blur": 1,
+    "training.augmentation.probability": 0.36,
+    "training.augmentation.rotation": 30,
+    "training.augmentation.scaling": 0.3,
+    "training.augmentation.translation": 0,
+    "training.augmentation.intensity": 0.1,
+}
 _ADAMW = {"training.optimizer.name": "AdamW"}
-_FULL = _UNET | _ADAMW
+_SHORT_UNET = _UNET | AUGMENTATION_IN_3D
+_FULL = _SHORT_UNET | _ADAMW
 _CLIPPED = _FULL | {"privacy.filters": [{"name": "normClip", "maxNorm": 5}]}
 _ROOTS = {"aggregation.weightExponent": 0.5, "aggregation.serverLearningRate": 1.5}
 _NO_MOMENTUM = {"aggregation.algorithm": "FedAvg"}
 _EQUAL_STEPS = {"training.localSteps": 6}
 """About as many steps in a round as the unequal sites take with `_FULL`."""
+_LONG_UNET = _UNET | {"training.localEpochs": 8}
+_LONG_SLICES = _SLICES | {"model.auto": {"effort": "full"}, "training.localEpochs": 6}
 
 
 @dataclass(frozen=True)
@@ -107,8 +123,11 @@ QUESTIONS = {
     "pooled": Question(_FEDERATIONS, _SLICES, other_deal="pooled"),
     "no-momentum": Question(_FEDERATIONS, _SLICES, _NO_MOMENTUM),
     "short-no-momentum": Question(_FEDERATIONS, _SHORT, _NO_MOMENTUM),
-    "adamw": Question(_FEDERATIONS, _UNET, _ADAMW),
-    "longer-adamw": Question(["many"], _UNET | {"training.localEpochs": 3}, _ADAMW),
+    "adamw": Question(_FEDERATIONS, _SHORT_UNET, _ADAMW),
+    "longer-adamw": Question(["many"], _SHORT_UNET | {"training.localEpochs": 3}, _ADAMW),
+    "half-budget": Question(_FEDERATIONS, _SLICES, {"rounds.count": 10}),
+    "unet-blur": Question([_EXTERNAL], _LONG_UNET, AUGMENTATION_IN_3D),
+    "pretrained-no-blur": Question([_EXTERNAL], _LONG_SLICES, _NO_BLUR | {"training.optimizer.weightDecay": 0.1}),
     "full-equal-steps": Question(["unequal"], _FULL, _EQUAL_STEPS),
     "clipped-equal-steps": Question(["unequal"], _CLIPPED, _EQUAL_STEPS),
     "full-roots": Question(["unequal"], _FULL, _ROOTS),
@@ -162,7 +181,7 @@ class Study:
         path = self._out / f"{self.name}-{deal}-{digest[:12]}.json"
         if not path.exists():
             started = time.process_time()
-            scores = self._train_and_score(plan, DEALS[deal])
+            scores = self._train_and_score(plan, deal)
             path.write_text(json.dumps(described | {"dice": scores, "seconds": time.process_time() - started}))
         return fmean(json.loads(path.read_text())["dice"])
 
@@ -179,9 +198,18 @@ class Study:
         job, _ = configured(FederatedJob.model_validate(document | {"spec": draft.spec}), sites, has_gpu=False)
         return resolve(job, {name: {} for name in sites}, None, "example.org")
 
-    def _train_and_score(self, plan: Plan, sizes: Sequence[int]) -> list[float]:
+    def _train_and_score(self, plan: Plan, deal: str) -> list[float]:
         splits = [load_cases([hospital], plan, 1, self._cache) for hospital in self._hospitals]
-        sites = _dealt([item for split in splits for item in split.training], sizes, plan.seed)
+        scored = [
+            ((number, patient), item)
+            for number, split in enumerate(splits)
+            for item, (_, patient) in zip(split.validation, split.names[VALIDATION], strict=True)
+        ]
+        if deal == _EXTERNAL:
+            splits.sort(key=lambda split: len(split.training))
+            unseen = splits.pop(-2)
+            scored = [((number, ""), item) for number, item in enumerate([*unseen.training, *unseen.validation])]
+        sites = _dealt([item for split in splits for item in split.training], DEALS[deal], plan.seed)
         if not has_slice_network(plan):
             plan = _in_two_dimensions(plan)
         # oneDNN costs so small a DynUNet more time than it saves.
@@ -189,9 +217,8 @@ class Study:
         with tempfile.TemporaryDirectory() as scratch:
             network = federate(plan, sites, Path(scratch))
         scores = defaultdict(list)
-        for number, split in enumerate(splits):
-            for item, (_, patient) in zip(split.validation, split.names[VALIDATION], strict=True):
-                scores[number, patient].append(score_case(network, item(), plan)["dice"])
+        for patient, item in scored:
+            scores[patient].append(score_case(network, item(), plan)["dice"])
         return [fmean(each) for each in scores.values()]
 
 

@@ -28,6 +28,7 @@ from bench.accuracy.data_sets import Sites, files_of
 from bench.accuracy.heart_slices import LABELS, TEST, dice_by_patient, patient_of, write_sites
 from bench.accuracy.hospitals import DATA, is_among
 from bench.accuracy.more_sites import deal_again
+from bench.accuracy.recipes import AUGMENTATION_IN_3D
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE
@@ -38,38 +39,27 @@ from fedward_protocol.pretrained import MOBILENET_V3
 NNUNET = "nnunet"
 LONGEST = "longest"
 _ROUND_STEPS = 321
-"""A real plan's steps in a round at 13 sites. At three sites they are four times as many."""
+"""A quarter of the steps that a site takes in a round of a real plan."""
 _ADAMW = {"training.optimizer.name": "AdamW"}
 """The rules then also choose the usual weight decay of 0.01."""
 _MANY_SITES = 12
-_GEOMETRY = {
-    "training.augmentation.probability": 0.7,
-    "training.augmentation.rotation": 20,
-    "training.augmentation.scaling": 0.25,
-    "training.augmentation.translation": 0.1,
-    "training.augmentation.intensity": 0.2,
-    "training.augmentation.noise": 0,
-    "training.augmentation.blur": 0,
-}
-"""The augmentation of a quick job's network for slices."""
 _LENGTHS = ("short", "medium", LONGEST)
 _TARGETS = [
     *((length, f"{length}-adamw", 0.0) for length in _LENGTHS),
-    *((length, f"{length}-geometry", 0.0) for length in _LENGTHS),
+    (LONGEST, "longest-blur", 0.0),
     (LONGEST, NNUNET, 0.005),
     (LONGEST, "quick", 0.0),
     ("long-rounds", LONGEST, -0.005),
     (LONGEST, "longest-momentum", 0.0),
     ("long-rounds", "long-rounds-momentum", 0.0),
     ("twelve-momentum", "twelve-plain", 0.0),
-    ("twelve-momentum", LONGEST, -0.01),
-    ("twelve-plain", LONGEST, -0.01),
+    ("twelve-momentum", "longest-blur", -0.01),
+    ("twelve-plain", "longest-blur", -0.01),
+    ("twelve-long", LONGEST, -0.01),
     ("wide", "wide-adamw", -0.005),
     ("pretrained-long", "quick", 0.0),
     ("pretrained-long", LONGEST, 0.0),
     ("pretrained-long", NNUNET, -0.005),
-    ("pretrained-decay", LONGEST, 0.0),
-    ("pretrained-decay", NNUNET, -0.005),
 ]
 """Two arms, and the least difference in Dice that the first should have from the second."""
 
@@ -109,7 +99,7 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     unet |= {"training.batchSize": size.batch_size}
     longest = unet | {"training.localSteps": size.steps}
     long_rounds = unet | {"training.localSteps": 4 * size.steps, "rounds.count": size.rounds // 4}
-    twelve = longest | {"rounds.count": size.rounds // 4}
+    twelve = longest | AUGMENTATION_IN_3D | {"rounds.count": size.rounds // 4}
     wide = unet | {"rounds.count": 15, "training.localSteps": 20, "aggregation.secure": True}
     wide["model.network.args.filters"] = [each * FULL_FILTERS // size.filters[0] for each in size.filters]
     # Pictures of the small size would get another network and more steps than real ones do.
@@ -119,21 +109,21 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "short": unet | {"training.localSteps": 20},
         "medium": unet | {"training.localSteps": 80},
         LONGEST: longest,
+        "longest-blur": longest | AUGMENTATION_IN_3D,
         "long-rounds": long_rounds,
         "longest-momentum": longest | {"aggregation.serverMomentum": 0.6},
         "long-rounds-momentum": long_rounds | {"aggregation.serverMomentum": 0.6},
         "twelve-plain": twelve | {"aggregation.algorithm": "FedAvg"},
         "twelve-momentum": twelve | {"aggregation.serverMomentum": 0.6},
+        "twelve-long": longest,
         "wide": wide,
         "wide-adamw": wide | _ADAMW,
         # Sites above the cap have the least room in the secure sum, and the first round changes the weights most.
         "wide-overflow": wide | {"rounds.count": 1, "training.localSteps": 4 * _ROUND_STEPS, "training.weightCap": 32},
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
     }
-    arms["pretrained-decay"] = arms["pretrained-long"] | _GEOMETRY | {"training.optimizer.weightDecay": 0.1}
     for length in _LENGTHS:
         arms[f"{length}-adamw"] = arms[length] | _ADAMW
-        arms[f"{length}-geometry"] = arms[length] | _GEOMETRY
     if size.steps < LONGEST_ADVANCE:  # the rules then choose momentum themselves
         del arms["longest-momentum"]
     return arms
@@ -189,7 +179,7 @@ def _compared(part: str, dice: Mapping[str, Mapping[str, float]]) -> Iterator[Ro
         if dice.keys() >= {first, second}:
             differences = [score - dice[second][patient] for patient, score in dice[first].items()]
             low, high = stats.ttest_1samp(differences, 0).confidence_interval()
-            interval = f"({low:.3f} to {high:.3f})"
+            interval = f"({low:.4f} to {high:.4f})"
             yield Row(f"{part}: {first} minus {second}", fmean(differences), interval, least, at_least=True)
 
 

@@ -50,7 +50,7 @@ def submit(federation, data, file):
     options = [f"--site={site}={data / site}" for site in federation.sites]
     options += ["--rounds=4", "--test-fraction=0.2", "--set=data.dataset=brats"]
     options += ["--set=rounds.quorum=2", "--set=rounds.grace=1s", "--set=study.title=Who was trained on"]
-    options += ["--set=rounds.deadline=30s"]  # for so long the job waits for the hospital that declines
+    options += ["--set=rounds.deadline=30s"]
     federation.fedward(federation.hub, "run", cohort_program.__file__, *options, f"--save={file}")
     federation.hub.kubectl("apply", "-n", RESEARCH, "-f", str(file))
 

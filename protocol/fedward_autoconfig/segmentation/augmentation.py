@@ -84,8 +84,11 @@ def prediction_passes(draft: Draft) -> int:
 
 def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     """Choose `training.augmentation` and `training.foregroundFraction`."""
+    # A site that cannot blur may be too old to shift crops as well.
+    is_long = not (draft.is_quick or draft.is_private) and draft.can_use(Capability.BLUR)
+    other_scanners = _OTHER_SCANNERS if is_long else {}
     if draft.has_slice_network and not draft.is_private:
-        settings = _SLICES
+        settings = _SLICES | other_scanners
         reason = "a pretrained encoder soon overfits slices whose geometry and intensities do not vary"
     elif _trains_on_parts(draft, geometry):
         settings = _PARTS
@@ -93,11 +96,12 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     elif draft.is_quick or draft.is_private:
         settings = _QUICK
         reason = "a short training hardly overfits, so only contrast and brightness vary"
+    elif is_long and draft.network.fits_stages and sum(side > 1 for side in geometry.patch) == 2:
+        settings = _SLICES
+        reason = "a 2D U-Net overfits unless most crops are rotated, scaled and shifted"
     else:
-        settings = _FULL
+        settings = _FULL | other_scanners
         reason = "a long training overfits without varied geometry and intensities"
-    if not (draft.is_quick or draft.is_private) and draft.can_use(Capability.BLUR):
-        settings = settings | _OTHER_SCANNERS
     draft.choose("training.augmentation", settings, reason)
     for name, value in settings.items():  # completes an augmentation of which the user set a part
         draft.choose(f"training.augmentation.{name}", value, reason)

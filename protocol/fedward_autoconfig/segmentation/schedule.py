@@ -43,7 +43,9 @@ _SHORTEST_ROUND = 5
 _WHOLE_SCAN_WORK = 2.1e12
 """The compute budget of a quick job with a 3D network that sees most of a scan in each crop, in multiply-adds."""
 _FULL_STEPS = 250_000
-"""Steps of all sites together at full effort: as many as nnU-Net takes."""
+"""The steps that the sites share at full effort, which are as many as nnU-Net takes."""
+_SHARING_SITES = 3
+"""The most equal sites that share the steps of a new U-Net. Each further site adds as many steps as one of them."""
 _PRETRAINED_STEPS = 16_000
 _PRETRAINED_PASSES = 150
 """A small, pretrained network ends once it has had both these steps and these passes over the data.
@@ -79,7 +81,7 @@ class _Schedule:
     Attributes:
         learning_rate: The learning rate of Adam and AdamW.
         decay: The name of the learning rate's schedule.
-        passes: The most passes over the data, counted in crops. This shortens the training on small datasets.
+        passes: The most passes over the data, in crops and before `_lengthening`. Small datasets thus train less.
         rounds: The intended number of rounds. A job gets fewer if a round would be shorter than `round_steps`.
         round_steps: Fewest steps of the largest site in a round.
         work_per_second: The speed of a slow machine, in the unit of `Topology.work`.
@@ -141,13 +143,16 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
         schedule = replace(schedule, round_steps=round_steps, longest_round=longest)
 
     total_steps, limit = _total_steps(draft, schedule, geometry, sum(samples), growth)
-    if not (draft.is_quick or draft.has_noise):
-        schedule = replace(schedule, longest_round=total_steps / FEWEST_ROUNDS)
-    choose_encoding(draft, geometry)
     epochs = total_steps / sum(epoch_steps)
     obstacle = _obstacle_to_epochs(draft, pool)
     uses_epochs = epochs >= schedule.fewest_epochs and obstacle is None
-    busiest = epochs * max(epoch_steps) if uses_epochs else total_steps / len(samples)
+    if (lengthening := _lengthening(draft, epoch_steps, uses_epochs=uses_epochs)) > 1:
+        total_steps *= lengthening
+        limit = f"the largest site trains as long as it would among {_SHARING_SITES} equal sites"
+    if not (draft.is_quick or draft.has_noise):
+        schedule = replace(schedule, longest_round=total_steps / FEWEST_ROUNDS)
+    choose_encoding(draft, geometry)
+    busiest = lengthening * epochs * max(epoch_steps) if uses_epochs else total_steps / len(samples)
     most_rounds = min(schedule.rounds, affordable_rounds(draft, geometry, busiest) or schedule.rounds)
     steps = _choose_round_length(
         draft, replace(schedule, rounds=most_rounds), epoch_steps, total_steps, uses_epochs=uses_epochs
@@ -155,8 +160,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     if obstacle and epochs >= schedule.fewest_epochs:
         draft.explain("training.localSteps", obstacle)
     _explain_waiting(draft, steps, spares_link=most_rounds < schedule.rounds and max(steps) > schedule.round_steps)
-    rounds = max(1, min(round(total_steps / sum(steps)), 2 * schedule.rounds))
-    rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps across all sites: {limit}")
+    rounds = _choose_rounds(draft, schedule, total_steps, sum(steps), limit)
 
     _choose_optimizer(draft, schedule, samples)
     if draft.is_quick and draft.get("training.amp") is not False and draft.network.gains_from_bfloat16:
@@ -248,6 +252,19 @@ def _total_steps(
     return min(limits)
 
 
+def _lengthening(draft: Draft, epoch_steps: Sequence[int], *, uses_epochs: bool) -> float:
+    """Return the factor on a job's steps that keeps many sites from shortening the training of a new U-Net.
+
+    Averaging advances the model by the mean of the sites' steps, not by their sum. In `bench rounds`, momentum at the
+    server does not make up for that. With a GPU at each site, the job lasts about as long as at three sites.
+    """
+    if not _trains_new_unet(draft):
+        return 1
+    has_equal_steps = draft.get("training.localSteps") or not (uses_epochs or draft.get("training.localEpochs"))
+    sites = len(epoch_steps) if has_equal_steps else sum(epoch_steps) / max(epoch_steps)
+    return max(1, sites / _SHARING_SITES)
+
+
 def _affordable_steps(draft: Draft, geometry: Geometry) -> float:
     return _quick_work(draft, geometry) / (geometry.batch_size * geometry.crop_work)
 
@@ -284,6 +301,14 @@ def _choose_round_length(
             reason = "the same at every site, so that none waits and the models are averaged often"
             draft.choose("training.localSteps", max(fewest, round(site_steps / schedule.rounds)), reason)
     return [draft.get("training.localSteps") or draft.get("training.localEpochs") * steps for steps in epoch_steps]
+
+
+def _choose_rounds(draft: Draft, schedule: _Schedule, total_steps: float, round_steps: int, limit: str) -> int:
+    """Choose and return `rounds.count`. `limit` is the reason for `total_steps`."""
+    rounds = max(1, round(total_steps / round_steps))
+    if rounds > 2 * schedule.rounds:
+        rounds, limit = 2 * schedule.rounds, "the most rounds of an automatic job"
+    return draft.choose("rounds.count", rounds, f"{rounds * round_steps:,} steps across all sites: {limit}")
 
 
 def _explain_waiting(draft: Draft, steps: list[int], *, spares_link: bool) -> None:

@@ -25,7 +25,7 @@ def test_the_phases_are_those_counted_by_hand(sites):
     estimate = estimate_site(plan, livers(), GPU, min_cases=5)
 
     phases = estimate.phases
-    assert phases[Phase.TRAINING] == pytest.approx(0.2 * 250_000 / sites, rel=0.02)
+    assert phases[Phase.TRAINING] == pytest.approx(0.2 * 250_000 / 3, rel=0.02)
     assert phases[Phase.TRANSFERS] == pytest.approx((250e6 + plan.rounds.count * 156e6) * 8 / 20e6, rel=0.02)
     assert phases[Phase.VALIDATION] == pytest.approx((3 * 30 + 30) * SCORED_CT_S)
     assert phases[Phase.LABEL_CHECK] == pytest.approx(32 * SCORED_CT_S / 2)

@@ -120,6 +120,54 @@ def test_only_a_new_unet_without_noise_gets_muon_and_a_strong_weight_decay(given
     assert (optimizer.name, optimizer.weight_decay) == expected
 
 
+def steps_of_largest_site(cases, **given):
+    plan = plan_for(*(site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"], cases=each) for each in cases), **given)
+    training = plan.training
+    steps = training.local_steps or training.local_epochs * math.ceil(0.8 * max(cases) / training.batch_size)
+    return plan.rounds.count * steps
+
+
+@pytest.mark.parametrize(
+    ("cases", "share"),
+    [
+        ([100] * 2, 1 / 2),
+        ([65] * 3, 1 / 3),
+        ([15] * 13, 1 / 3),
+        ([40] + [15] * 12, 1 / 3),
+        ([180] + [15] * 12, 1 / 2),
+    ],
+)
+def test_the_largest_site_takes_at_least_a_third_of_nnunets_steps(cases, share):
+    assert steps_of_largest_site(cases) == pytest.approx(share * 250_000, rel=0.03)
+
+
+@pytest.mark.parametrize("given", [{"training": {"localSteps": 500}}, {"aggregation": {"algorithm": "Median"}}])
+def test_unequal_sites_with_equal_steps_each_take_a_third(given):
+    assert steps_of_largest_site([180] + [15] * 12, **given) == pytest.approx(250_000 / 3, rel=0.03)
+
+
+@pytest.mark.parametrize(
+    "given", [{"privacy": {"filters": [{"name": "svt"}]}}, {"model": {"initial": {"job": "earlier"}}}]
+)
+def test_many_sites_add_no_steps_to_a_job_with_noise_or_an_earlier_model(given):
+    assert steps_of_largest_site([15] * 13, **given) == pytest.approx(250_000 / 13, rel=0.03)
+
+
+@pytest.mark.parametrize(
+    ("data", "network", "training", "expected"),
+    [
+        (PICTURES, "DynUNet", {}, (0.7, 0.1, None)),
+        (CARDIAC, "DynUNet", {"patch": [128, 128, 1]}, (0.7, 0.1, None)),
+        (PICTURES, "MobileNetUNet", {}, (0.7, 0.1, 1)),
+        (CT, "DynUNet", {}, (0.36, None, 1)),
+        (PICTURES, "DynUNet", PRIVATE["training"], (0.2, None, None)),
+    ],
+)
+def test_a_2d_dynunet_shifts_its_crops_instead_of_blurring_them(data, network, training, expected):
+    changes = plan_for(data, data, model={"network": {"name": network}}, training=training).training.augmentation
+    assert (changes.probability, changes.translation, changes.blur) == expected
+
+
 def test_a_site_without_muon_keeps_adamw():
     assert spec_for(CT, has_sites_of_0_3=True)["training"]["optimizer"]["name"] == "AdamW"
 
