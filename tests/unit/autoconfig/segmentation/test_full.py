@@ -168,6 +168,11 @@ def test_a_2d_dynunet_shifts_its_crops_instead_of_blurring_them(data, network, t
     assert (changes.probability, changes.translation, changes.blur) == expected
 
 
+def test_a_2d_dynunet_with_a_noisy_filter_keeps_the_milder_augmentation():
+    plan = plan_for(PICTURES, PICTURES, model={"network": {"name": "DynUNet"}}, privacy={"filters": [{"name": "svt"}]})
+    assert (plan.training.augmentation.probability, plan.training.augmentation.blur) == (0.36, 1)
+
+
 def test_a_site_without_muon_keeps_adamw():
     assert spec_for(CT, has_sites_of_0_3=True)["training"]["optimizer"]["name"] == "AdamW"
 
