@@ -17,7 +17,7 @@ from bench.accuracy.scorer import read
 LABELS = (1, 2, 3)
 TEST = "test"
 _SITES = {"dilated": "north", "hypertrophic": "south", "normal": "east", "right": "east"}
-_TESTED_EVERY = 4
+TESTED_EVERY = 4
 _SHAPE = (112, 112)
 _MIDDLE = (slice(4, 100), slice(12, 108))
 """The 96 × 96 pixels around the hearts."""
@@ -30,7 +30,7 @@ def write_sites(source: Path, folder: Path, side: int) -> Sites:
         shutil.rmtree(partial, ignore_errors=True)
         for hospital in hospitals_in(source):
             masks = sorted(hospital.glob("labelsTr/*.nii.gz"))
-            tested = sorted({patient_of(mask.name) for mask in masks})[::_TESTED_EVERY]
+            tested = sorted({patient_of(mask.name) for mask in masks})[::TESTED_EVERY]
             description = json.loads((hospital / "dataset.json").read_text()) | {"file_ending": ".png"}
             for mask in masks:
                 site = partial / (TEST if patient_of(mask.name) in tested else _SITES[hospital.name])
@@ -67,11 +67,11 @@ def _write_slices(mask: Path, site: Path, side: int) -> None:
     for kind in ("imagesTr", "labelsTr"):
         (site / kind).mkdir(parents=True, exist_ok=True)
     for number in range(scan.shape[2]):
-        grey = _resized(scan[..., number] / scan.max() * 255, side).round()
-        drawn = np.argmax([_resized(labels[..., number] == label, side) for label in (0, *LABELS)], axis=0)
+        grey = resized(scan[..., number] / scan.max() * 255, side).round()
+        drawn = np.argmax([resized(labels[..., number] == label, side) for label in (0, *LABELS)], axis=0)
         Image.fromarray(grey.astype(np.uint8)).save(site / "imagesTr" / f"{name}_slice{number}_0000.png")
         Image.fromarray(drawn.astype(np.uint8)).save(site / "labelsTr" / f"{name}_slice{number}.png")
 
 
-def _resized(values: np.ndarray, side: int) -> np.ndarray:
+def resized(values: np.ndarray, side: int) -> np.ndarray:
     return np.asarray(Image.fromarray(values.astype(np.float32)).resize((side, side), Image.Resampling.BILINEAR))

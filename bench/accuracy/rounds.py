@@ -1,10 +1,10 @@
 """Train `full` with rounds of their real length at three sites, and nnU-Net on the same patients in one place.
 
 `python -m bench rounds DATA [OUT [SIZE [ARMS [SEEDS]]]]` takes the folder of the public data. Two cores can train the
-SIZE `small` (slices of hearts) and `volumes` (the hippocampus in 3D), whereas `real` needs a GPU. ARMS are shell
-patterns, such as `nnunet,long*`, and SEEDS is the number of trainings of each arm. OUT keeps every training, so the
-command resumes, and it reports all arms that have finished there. The test scores whole volumes. The validation is
-each program's own, which scores the hearts' single slices and is therefore lower.
+SIZE `small` and `hearts` (slices of hearts), `ultrasound`, and `volumes` (the hippocampus in 3D), whereas `real` needs
+a GPU. ARMS are shell patterns, such as `nnunet,long*`, and SEEDS is the number of trainings of each arm. OUT keeps
+every training, so the command resumes, and it reports all arms that have finished there. The test scores the hearts as
+whole volumes. The validation is each program's own, which scores their single slices and is therefore lower.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from typing import Any
 from scipy import stats
 
 from bench import Row
-from bench.accuracy import hippocampus_volumes, scorer
+from bench.accuracy import heart_slices, hippocampus_volumes, scorer, ultrasound_images
 from bench.accuracy.data_sets import Sites, files_of
-from bench.accuracy.heart_slices import LABELS, TEST, dice_by_patient, patient_of, write_sites
+from bench.accuracy.heart_slices import TEST, patient_of
 from bench.accuracy.hospitals import DATA, is_among
 from bench.accuracy.more_sites import deal_again
 from bench.accuracy.recipes import AUGMENTATION_IN_3D
@@ -55,7 +55,7 @@ _TARGETS = [
     ("twelve-momentum", "twelve-plain", 0.0),
     ("twelve-momentum", "longest-blur", -0.01),
     ("twelve-plain", "longest-blur", -0.01),
-    ("twelve-long", LONGEST, -0.01),
+    ("twelve-few-rounds", "few-rounds", -0.01),
     ("wide", "wide-adamw", -0.005),
     ("pretrained-long", "quick", 0.0),
     ("pretrained-long", LONGEST, 0.0),
@@ -69,6 +69,7 @@ class Size:
     """What both programs get.
 
     Attributes:
+        dataset: The name of the public data's folder.
         side: The pictures' pixels along each axis; None for the volumes of the hippocampus.
         filters: The channels of the U-Net's stages, of which nnU-Net plans as many.
         rounds: The rounds of the longest arm.
@@ -76,6 +77,7 @@ class Size:
         steps: A site's steps in a round of the longest arm.
     """
 
+    dataset: str
     side: int | None
     filters: tuple[int, ...]
     batch_size: int
@@ -85,10 +87,16 @@ class Size:
     steps: int = _ROUND_STEPS
 
 
+_HEART, _HIPPOCAMPUS, _ULTRASOUND = "heart", "hippocampus", "breast-ultrasound"
+_NARROW = (8, 16, 32, 64, 128)
+_WIDE = (32, 64, 128, 256, 512, 512)
 SIZES = {
-    "small": Size(48, (8, 16, 32, 64), batch_size=2, rounds=60, slice_steps=90, device="cpu"),
-    "volumes": Size(None, (8, 16, 32), batch_size=2, rounds=60, slice_steps=90, device="cpu", steps=110),
-    "real": Size(192, (32, 64, 128, 256, 512, 512), batch_size=32, rounds=260, slice_steps=_ROUND_STEPS, device="cuda"),
+    "small": Size(_HEART, 48, _NARROW[:4], batch_size=2, rounds=60, slice_steps=90, device="cpu"),
+    # In these two, both networks get the same number of crops.
+    "hearts": Size(_HEART, 96, _NARROW, batch_size=2, rounds=40, slice_steps=30, device="cpu", steps=120),
+    "ultrasound": Size(_ULTRASOUND, 128, _NARROW, batch_size=2, rounds=40, slice_steps=30, device="cpu", steps=120),
+    "volumes": Size(_HIPPOCAMPUS, None, _NARROW[:3], batch_size=2, rounds=60, slice_steps=90, device="cpu", steps=110),
+    "real": Size(_HEART, 192, _WIDE, batch_size=32, rounds=260, slice_steps=_ROUND_STEPS, device="cuda"),
 }
 
 
@@ -100,6 +108,7 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
     longest = unet | {"training.localSteps": size.steps}
     long_rounds = unet | {"training.localSteps": 4 * size.steps, "rounds.count": size.rounds // 4}
     twelve = longest | AUGMENTATION_IN_3D | {"rounds.count": size.rounds // 4}
+    few_rounds = longest | {"rounds.count": size.rounds // 6}
     wide = unet | {"rounds.count": 15, "training.localSteps": 20, "aggregation.secure": True}
     wide["model.network.args.filters"] = [each * FULL_FILTERS // size.filters[0] for each in size.filters]
     # Pictures of the small size would get another network and more steps than real ones do.
@@ -115,7 +124,8 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "long-rounds-momentum": long_rounds | {"aggregation.serverMomentum": 0.6},
         "twelve-plain": twelve | {"aggregation.algorithm": "FedAvg"},
         "twelve-momentum": twelve | {"aggregation.serverMomentum": 0.6},
-        "twelve-long": longest,
+        "few-rounds": few_rounds,
+        "twelve-few-rounds": few_rounds,
         "wide": wide,
         "wide-adamw": wide | _ADAMW,
         # Sites above the cap have the least room in the secure sum, and the first round changes the weights most.
@@ -133,15 +143,12 @@ def rows(
     source: str = "", out: str = "out/rounds", size_name: str = "small", wanted: str = "*", seeds: str = "1"
 ) -> Iterator[Row]:
     size = SIZES.get(size_name)
-    dataset = Path(source, "hippocampus" if size and size.side is None else "heart")
+    dataset = Path(source, size.dataset if size else _HEART)
     if size is None or not dataset.is_dir():
         usage = f"python -m bench rounds DATA [OUT [{'|'.join(SIZES)} [ARMS [SEEDS]]]]"
         sys.exit(f"name the folder that holds {dataset.name}: {usage}")
     folder = Path(out, size_name).resolve()
-    if size.side:
-        sites = write_sites(dataset, folder / "data", size.side)
-    else:
-        sites = hippocampus_volumes.write_sites(dataset, folder / "data")
+    sites = _write_sites(size, dataset, folder / "data")
     names = (*arms_of(size), NNUNET)
     for seed in range(int(seeds)):
         for name in names:
@@ -158,6 +165,13 @@ def rows(
         yield from _compared(part, dice)
 
 
+def _write_sites(size: Size, dataset: Path, folder: Path) -> Sites:
+    if size.side is None:
+        return hippocampus_volumes.write_sites(dataset, folder)
+    write = heart_slices.write_sites if size.dataset == _HEART else ultrasound_images.write_sites
+    return write(dataset, folder, size.side)
+
+
 def _train(name: str, seed: int, size: Size, sites: Sites, folder: Path) -> dict[str, dict[str, float]]:
     """Train an arm, and return the Dice of each validation and test patient. nnU-Net draws its own seed."""
     own = folder / f"seed-{seed}" / name
@@ -169,7 +183,7 @@ def _train(name: str, seed: int, size: Size, sites: Sites, folder: Path) -> dict
         _train_nnunet(size, sites, test, own)
     else:
         _train_federation(arms_of(size)[name] | {"seed": seed}, sites, test, own)
-    score = dice_by_patient if size.side else scorer.dice_by_patient
+    score = heart_slices.dice_by_patient if size.dataset == _HEART else scorer.dice_by_patient
     return {"validation": _validation_dice(own), "test": score(test, own / "found")}
 
 
@@ -210,7 +224,7 @@ def _train_nnunet(size: Size, sites: Sites, test: Path, folder: Path) -> None:
     """Train on the cases that the sites train on, with the width, the batch and the steps of the longest arm."""
     task: dict[str, Any] = {
         "configuration": "2d" if size.side else "3d_fullres",
-        "labels": len(LABELS) if size.side else max(hippocampus_volumes.LABELS.values()),
+        "labels": max(json.loads((test / "dataset.json").read_text())["labels"].values()),
         "narrowing": FULL_FILTERS // size.filters[0],
         "batch_size": size.batch_size,
         "steps": size.rounds * size.steps * len(sites),
