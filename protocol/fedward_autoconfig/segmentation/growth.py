@@ -48,6 +48,14 @@ def only_refines(draft: Draft) -> bool:
     return draft.get("model.initial") is not None and not adds_region
 
 
+def trains_new_unet(draft: Draft) -> bool:
+    """Return whether a job at full effort and without noise trains a new DynUNet, or adds a region to one."""
+    # In `bench recipes`, Muon loses in rounds of a few steps, which a quick job has at many sites.
+    if draft.is_quick or draft.has_noise:
+        return False
+    return draft.network.fits_stages and not only_refines(draft)
+
+
 def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
     """Yield warnings about the labels of a job that trains on from `model.initial`.
 

@@ -11,7 +11,7 @@ from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation import sparse_vector
 from fedward_autoconfig.segmentation.augmentation import prediction_passes
 from fedward_autoconfig.segmentation.geometry import Geometry
-from fedward_autoconfig.segmentation.growth import only_refines
+from fedward_autoconfig.segmentation.growth import only_refines, trains_new_unet
 from fedward_autoconfig.segmentation.large_studies import LargeStudy
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.segmentation.scoring_work import PREDICTION_SHARE, WORK_PER_CASE, metrics_work, predicted_crops
@@ -258,7 +258,7 @@ def _lengthening(draft: Draft, epoch_steps: Sequence[int], *, uses_epochs: bool)
     Averaging advances the model by the mean of the sites' steps, not by their sum. In `bench rounds`, momentum at the
     server does not make up for that. With a GPU at each site, the job lasts about as long as at three sites.
     """
-    if not _trains_new_unet(draft):
+    if not trains_new_unet(draft):
         return 1
     has_equal_steps = draft.get("training.localSteps") or not (uses_epochs or draft.get("training.localEpochs"))
     sites = len(epoch_steps) if has_equal_steps else sum(epoch_steps) / max(epoch_steps)
@@ -348,7 +348,7 @@ def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int])
         draft.choose("training.optimizer.lr", min(narrowing * schedule.learning_rate, _MOST_RATE), reason)
     else:
         draft.choose("training.optimizer.lr", schedule.learning_rate, f"for a U-Net at {draft.effort} effort")
-    if name == "Muon" and _trains_new_unet(draft):
+    if name == "Muon" and trains_new_unet(draft):
         draft.choose("training.optimizer.weightDecay", _UNET_DECAY, "a stronger decay reduces a U-Net's overfitting")
     draft.choose("training.optimizer.weightDecay", 0.01 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
     reason = (
@@ -365,19 +365,11 @@ def _pretrained_tuning(draft: Draft) -> Tuning | None:
     return draft.network.tuning if is_pretrained else None
 
 
-def _trains_new_unet(draft: Draft) -> bool:
-    """Return whether a job at full effort and without noise trains a new DynUNet, or adds a region to one."""
-    # In `bench recipes`, Muon loses in rounds of a few steps, which a quick job has at many sites.
-    if draft.is_quick or draft.has_noise:
-        return False
-    return draft.network.fits_stages and not only_refines(draft)
-
-
 def _uses_muon(draft: Draft) -> bool:
     """Return whether the job gets the optimiser Muon with the settings that were measured for it."""
     if draft.get("training.optimizer.name") not in (None, "Muon"):
         return False
-    if _trains_new_unet(draft):
+    if trains_new_unet(draft):
         filters: list[int] = draft.get("model.network.args.filters") or [FULL_FILTERS]
         stages = len(draft.get("model.network.args.strides"))
         return draft.can_use(Capability.MUON) and max(filters[:stages]) >= MUON_FEWEST_CHANNELS
