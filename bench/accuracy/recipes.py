@@ -88,7 +88,7 @@ AUGMENTATION_IN_3D = {
     "training.augmentation.intensity": 0.1,
 }
 _ADAMW = {"training.optimizer.name": "AdamW"}
-_SHORT_UNET = _UNET | AUGMENTATION_IN_3D
+_SHORT_UNET = _UNET | AUGMENTATION_IN_3D | {"training.optimizer.name": "Muon"}
 _FULL = _SHORT_UNET | _ADAMW
 _CLIPPED = _FULL | {"privacy.filters": [{"name": "normClip", "maxNorm": 5}]}
 _ROOTS = {"aggregation.weightExponent": 0.5, "aggregation.serverLearningRate": 1.5}

@@ -71,7 +71,7 @@ class Size:
     Attributes:
         dataset: The name of the public data's folder.
         side: The pictures' pixels along each axis; None for the volumes of the hippocampus.
-        filters: The channels of the U-Net's stages, of which nnU-Net plans as many.
+        filters: The channels of the U-Net's stages. nnU-Net plans as many stages, but one more for the ultrasound.
         rounds: The rounds of the longest arm.
         slice_steps: A site's steps in each of these rounds for the longest training of the pretrained network.
         steps: A site's steps in a round of the longest arm.
@@ -130,7 +130,7 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "wide-adamw": wide | _ADAMW,
         # Sites above the cap have the least room in the secure sum, and the first round changes the weights most.
         "wide-overflow": wide | {"rounds.count": 1, "training.localSteps": 4 * _ROUND_STEPS, "training.weightCap": 32},
-        "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps},
+        "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps, "training.batchSize": 8},
     }
     for length in _LENGTHS:
         arms[f"{length}-adamw"] = arms[length] | _ADAMW

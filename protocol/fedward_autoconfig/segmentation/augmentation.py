@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.geometry import Geometry
+from fedward_autoconfig.segmentation.growth import trains_new_unet
 from fedward_autoconfig.segmentation.sides import sided_axes
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
@@ -87,7 +88,7 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     # A site that cannot blur may be too old to shift crops as well.
     is_long = not (draft.is_quick or draft.is_private) and draft.can_use(Capability.BLUR)
     other_scanners = _OTHER_SCANNERS if is_long else {}
-    is_2d_unet = draft.network.fits_stages and sum(side > 1 for side in geometry.patch) == 2
+    is_new_2d_unet = trains_new_unet(draft) and sum(side > 1 for side in geometry.patch) == 2
     if draft.has_slice_network and not draft.is_private:
         settings = _SLICES | other_scanners
         reason = "a pretrained encoder soon overfits slices whose geometry and intensities do not vary"
@@ -97,7 +98,7 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     elif draft.is_quick or draft.is_private:
         settings = _QUICK
         reason = "a short training hardly overfits, so only contrast and brightness vary"
-    elif is_long and is_2d_unet and not draft.has_noise:
+    elif is_long and is_new_2d_unet:
         settings = _SLICES
         reason = "a 2D U-Net overfits unless most crops are rotated, scaled and shifted"
     else:

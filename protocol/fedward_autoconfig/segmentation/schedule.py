@@ -37,7 +37,7 @@ from fedward_protocol.tasks import SEGMENTATION
 _QUICK_WORK = 4.2e12
 """The compute budget of a quick job, summed over all sites, in multiply-adds of forward passes."""
 _MUON_ROUND_STEPS = 12
-"""The fewest steps that the largest site takes in a round of a quick job with Muon."""
+"""The fewest steps of the largest site in a round with Muon. In `bench recipes`, Muon can fail in shorter rounds."""
 _SHORTEST_ROUND = 5
 """Fewest steps of a site in a round, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
@@ -162,7 +162,7 @@ def choose_schedule(draft: Draft, pool: CombinedStatistics, geometry: Geometry) 
     _explain_waiting(draft, steps, spares_link=most_rounds < schedule.rounds and max(steps) > schedule.round_steps)
     rounds = _choose_rounds(draft, schedule, total_steps, sum(steps), limit)
 
-    _choose_optimizer(draft, schedule, samples)
+    _choose_optimizer(draft, schedule, samples, steps)
     if draft.is_quick and draft.get("training.amp") is not False and draft.network.gains_from_bfloat16:
         draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
     if _has_sparse_vector(draft):
@@ -321,12 +321,20 @@ def _explain_waiting(draft: Draft, steps: list[int], *, spares_link: bool) -> No
         draft.explain(field, cost)
 
 
-def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int]) -> None:
-    if _uses_muon(draft):
+def _choose_optimizer_name(draft: Draft, steps: Sequence[int]) -> str:
+    """Choose and return `training.optimizer.name`, given each site's steps in a round."""
+    if trains_new_unet(draft) and max(steps) < _MUON_ROUND_STEPS:
+        reason = f"Muon can fail to train this network in rounds of fewer than {_MUON_ROUND_STEPS} steps"
+        draft.choose("training.optimizer.name", "AdamW", reason)
+    elif _uses_muon(draft):
         draft.choose("training.optimizer.name", "Muon", "this network converges in fewer steps than with AdamW")
-    name = draft.choose(
+    return draft.choose(
         "training.optimizer.name", "AdamW", "converges quickly, even though its state is reset in every round"
     )
+
+
+def _choose_optimizer(draft: Draft, schedule: _Schedule, samples: Sequence[int], steps: Sequence[int]) -> None:
+    name = _choose_optimizer_name(draft, steps)
     if name == "SGD":
         draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
     elif draft.network.is_transformer:

@@ -110,6 +110,9 @@ def test_a_hospital_that_excludes_the_output_layer_sends_no_further_heads(patter
         ({}, ("Muon", 0.1)),
         ({"aggregation": {"secure": True}}, ("Muon", 0.1)),
         ({"training": {"optimizer": {"name": "AdamW"}}}, ("AdamW", 0.01)),
+        ({"training": {"localSteps": 12}}, ("Muon", 0.1)),
+        ({"training": {"localSteps": 11}}, ("AdamW", 0.01)),
+        ({"training": {"localSteps": 11, "optimizer": {"name": "Muon"}}}, ("Muon", 0.1)),
         (PRIVATE, ("AdamW", 0.01)),
         ({"privacy": {"filters": [{"name": "svt"}]}}, ("AdamW", 0.01)),
         ({"model": {"initial": {"job": "earlier"}}}, ("AdamW", 0.01)),
@@ -118,6 +121,12 @@ def test_a_hospital_that_excludes_the_output_layer_sends_no_further_heads(patter
 def test_only_a_new_unet_without_noise_gets_muon_and_a_strong_weight_decay(given, expected):
     optimizer = plan_for(CT, CT, CT, **given).training.optimizer
     assert (optimizer.name, optimizer.weight_decay) == expected
+
+
+@pytest.mark.parametrize(("cases", "expected"), [([10] * 13, "AdamW"), ([60] + [10] * 12, "Muon")])
+def test_muon_needs_a_site_whose_epochs_make_a_long_enough_round(cases, expected):
+    sites = [site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"], cases=each) for each in cases]
+    assert plan_for(*sites, training={"localEpochs": 1}).training.optimizer.name == expected
 
 
 def steps_of_largest_site(cases, **given):
@@ -171,6 +180,14 @@ def test_a_2d_dynunet_shifts_its_crops_instead_of_blurring_them(data, network, t
 def test_a_2d_dynunet_with_a_noisy_filter_keeps_the_milder_augmentation():
     plan = plan_for(PICTURES, PICTURES, model={"network": {"name": "DynUNet"}}, privacy={"filters": [{"name": "svt"}]})
     assert (plan.training.augmentation.probability, plan.training.augmentation.blur) == (0.36, 1)
+
+
+@pytest.mark.parametrize(
+    "given", [{"model": {"initial": {"job": "earlier"}}}, {"privacy": {"filters": [{"name": "svt"}]}}]
+)
+def test_a_2d_dynunet_keeps_its_blur_in_fine_tuning_and_under_a_noisy_filter(given):
+    changes = plan_for(PICTURES, PICTURES, **given).training.augmentation
+    assert (changes.probability, changes.translation, changes.blur) == (0.36, None, 1)
 
 
 def test_a_site_without_muon_keeps_adamw():
