@@ -70,16 +70,14 @@ def new_volume(site, name):
     return volume(site.cluster, site.namespace, name)
 
 
-def shortened_job(rounds=ROUNDS, steps=8, **more):
+def shortened_job(**more):
     """Return the README's job for this federation's hospitals, with a short training on CPUs."""
     job = documented_job()
     spec = job["spec"]
     del spec["resources"]["gpu"]
     assert len(spec["sites"]["names"]) == len(PATIENTS)
     spec["sites"]["names"] = list(PATIENTS)
-    # Such short rounds would otherwise get another optimiser than the README's job.
-    training = {"localSteps": steps, "optimizer": {"name": "Muon"}}
-    spec |= {"rounds": {"count": rounds}, "training": training, **more}
+    spec |= {"rounds": {"count": ROUNDS}, "training": {"localSteps": 8}, **more}
     return job
 
 
@@ -286,7 +284,7 @@ def test_the_approval_outlasts_its_job_and_only_a_hospital_with_withdrawals_is_a
     (dataset,) = documented_policy()["datasets"]
     scans = volume(north.cluster, north.namespace, dataset["volume"]["persistentVolumeClaim"]["claimName"])
     (scans / "opt-out.txt").write_text("\n".join(f"case{number}" for number in range(10)))
-    federation.hub.kubectl("apply", "-f", "-", manifest=shortened_job(rounds=1, steps=1))
+    federation.hub.kubectl("apply", "-f", "-", manifest=shortened_job(rounds={"count": 1}, training={"localSteps": 1}))
 
     approve(federation, north)
 
