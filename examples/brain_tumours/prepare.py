@@ -88,7 +88,7 @@ def prepare(source: Path, out: Path, patients: list[Patient]) -> list[Patient]:
         SourceError: A patient is missing or damaged, or `out` is in use. Nothing is left behind in `out`.
     """
     if out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise SourceError(f"{out}: exists and is no empty folder; nothing is overwritten, so choose another")
+        raise SourceError(f"{out}: exists and is not an empty folder; nothing is overwritten, so choose another")
     differing = []
     with opened(source) as files:
         found = files_by_patient(files)

@@ -44,7 +44,7 @@ def _tensors(model: Model) -> dict[str, Any]:
     found = model if isinstance(model, Mapping) else unwrapped(model).state_dict()
     for name, each in found.items():
         if not hasattr(each, "dtype"):
-            detail = f"{name} is no tensor but a {type(each).__name__}; combine modules in a torch.nn.ModuleDict"
+            detail = f"{name} ({type(each).__name__}) is not a tensor; combine modules in a torch.nn.ModuleDict"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         if "complex" in str(each.dtype):
             detail = f"{name} is complex, which cannot be exchanged; store torch.view_as_real() of it in the model"

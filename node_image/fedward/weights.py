@@ -33,7 +33,7 @@ def read_weights(path: Path) -> dict[str, Values]:
     try:
         tensors = safetensors.deserialize(path.read_bytes())  # type: ignore[no-untyped-call]
     except safetensors.SafetensorError as error:
-        detail = f"model.initial is no safetensors file ({error}), nor one of PyTorch; {_SAVE_AGAIN}"
+        detail = f"model.initial is neither a safetensors file ({error}) nor a PyTorch checkpoint; {_SAVE_AGAIN}"
         raise RefusedError(Reason.MALFORMED, detail) from error
     return {
         name: _as_float32(name, tensor["dtype"], tensor["data"]).reshape(tensor["shape"])

@@ -33,7 +33,7 @@ def read_bundle(folder: Path) -> dict[str, str]:
         if path.suffix in (".json", ".yaml", ".yml", ".conf") and not is_case_list(text := path.read_text("utf-8")):
             files[path.name] = text
     if not files:
-        raise RefusedError(Reason.BUNDLE_INVALID, f"{folder} is no MONAI bundle: it has no configuration in configs/")
+        raise RefusedError(Reason.BUNDLE_INVALID, f"{folder} is not a MONAI bundle: configs/ has no configuration")
     scripts = folder / "scripts"
     for path in sorted(scripts.rglob("[!.]*.py")):
         files[".".join(path.relative_to(scripts).parts)] = path.read_text("utf-8")

@@ -43,7 +43,7 @@ class Identity:
     def __post_init__(self) -> None:
         name_fits = self.name == "" if self.role == "hub" else _SEGMENT.fullmatch(self.name) is not None
         if not name_fits or not _TRUST_DOMAIN.fullmatch(self.federation):
-            raise RefusedError(Reason.IDENTITY_MISMATCH, f"{self.uri[:120]!r} is no identity of a federation")
+            raise RefusedError(Reason.IDENTITY_MISMATCH, f"{self.uri[:120]!r} is not an identity of a federation")
 
     @property
     def uri(self) -> str:
@@ -60,7 +60,7 @@ class Identity:
         """
         match = _URI.fullmatch(uri) if len(uri) <= _LONGEST_URI else None
         if match is None:
-            raise RefusedError(Reason.IDENTITY_MISMATCH, f"{uri[:120]!r} is no identity of a federation")
+            raise RefusedError(Reason.IDENTITY_MISMATCH, f"{uri[:120]!r} is not an identity of a federation")
         if match["hub"]:
             return cls(match["federation"], "hub")
         return cls(match["federation"], cast(Role, match["role"]), match["name"])
@@ -153,7 +153,7 @@ class Authority:
         certificate = x509.load_pem_x509_certificate(cert_pem)
         key = serialization.load_pem_private_key(key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise ValueError("the authority's key is no elliptic curve's; make one of EC P-256")
+            raise ValueError("the authority's key is not an elliptic-curve key; make one of EC P-256")
         if certificate.public_key() != key.public_key():
             raise ValueError("the authority's key is not its certificate's")
         if not is_authority(certificate, federation):
@@ -328,7 +328,7 @@ def read_request(pem: bytes) -> CertificateRequest:
         is_signed = request.is_signature_valid
         extensions = list(request.extensions)
     except (InvalidSignature, UnsupportedAlgorithm, x509.DuplicateExtension, ValueError, TypeError) as error:
-        raise ValueError("it is no valid PEM certificate request") from error
+        raise ValueError("it is not a valid PEM certificate request") from error
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise ValueError("its key is not EC P-256")
     if not is_signed:
@@ -348,7 +348,7 @@ def _names(names: x509.SubjectAlternativeName) -> tuple[Identity, tuple[str, ...
     try:
         return Identity.parse(uris[0]), dns_names
     except RefusedError as error:
-        raise ValueError("its URI is no identity of a federation") from error
+        raise ValueError("its URI is not an identity of a federation") from error
 
 
 _log = logging.getLogger(__name__)

@@ -120,7 +120,8 @@ def _read_members(path: Path) -> members.Members | None:
     try:
         return members.Members.model_validate_json(path.read_bytes()) if path.exists() else None
     except ValidationError as error:
-        raise StartError(f"{path} is no list of members; delete its Secret, which the operator writes again") from error
+        remedy = "delete its Secret, which the operator writes again"
+        raise StartError(f"{path} is not a list of members; {remedy}") from error
 
 
 async def _until_over(job: Job, service: Aggregator, initial: Path, stopped: asyncio.Event) -> int:

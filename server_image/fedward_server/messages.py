@@ -101,7 +101,7 @@ def check_metrics(metrics: Mapping[str, pb.MeanMetric], most: int = MOST_METRICS
         raise RefusedError(Reason.BAD_METRICS, f"{len(metrics)} of them, {most} at most")
     for name, mean in metrics.items():
         if not is_metric_name(name):
-            raise RefusedError(Reason.BAD_METRICS, f"{name[:64]!r} is no name for one")
+            raise RefusedError(Reason.BAD_METRICS, f"{name[:64]!r} is not a valid name for one")
         if not math.isfinite(mean.sum) or (mean.count == 0 and mean.sum != 0):
             raise RefusedError(Reason.BAD_METRICS, f"{name} is {mean.sum:g} over {mean.count} cases")
 

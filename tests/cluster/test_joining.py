@@ -293,7 +293,7 @@ def test_a_request_that_changed_after_its_review_is_not_approved(inviting):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["invite", "North", "-n", "SYSTEM"], 'SITE: "North" is no valid site name'),
+        (["invite", "North", "-n", "SYSTEM"], 'SITE: "North" is not a valid site name'),
         (["invite", "n" * 41, "-n", "SYSTEM"], "at most 40"),
         (["invite", "north", "--expires", "5m", "-n", "SYSTEM"], "--expires: must be at least 10m"),
         (["invite", "north", "-n", "default"], "there is no hub in the namespace default"),

@@ -117,7 +117,7 @@ async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, 
         ("task.submit(model, samples=0)", r"task.submit\(\) got samples=0; it takes 1 or more"),
         ("model['w'] += 1; task.submit(model, samples=3)", r"the program called task.submit\(\) twice in round 1; .*"),
         ("model['w'] = model['w'] + 1j", r"w is complex, .* torch.view_as_real\(\) .*"),
-        ("model = {'net': object()}", "net is no tensor but a object; .* torch.nn.ModuleDict"),
+        ("model = {'net': object()}", r"net \(object\) is not a tensor; .* torch.nn.ModuleDict"),
         (
             "task.submit(model, 3, {'dice 肝': 0.1, 'dice 脾': 0.9})",
             "the metrics 'dice 肝' and 'dice 脾' would both .*",

@@ -106,7 +106,7 @@ def invite(
         ClusterError: There is no hub, the site was revoked, or its membership would end.
     """
     if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,38}[a-z0-9])?", site):
-        text = f'"{site}" is no valid site name: use at most 40 lower-case letters, digits and hyphens'
+        text = f'"{site}" is not a valid site name: use at most 40 lower-case letters, digits and hyphens'
         raise InputError(f"SITE: {text}")
     lifetime = _lifetime(expires)
     hub, ca = (find(run, "configmap", name, namespace) for name in ("fedward-hub", "kube-root-ca.crt"))

@@ -28,9 +28,9 @@ def run_annotation_import(
     tools = " and ".join(sorted(set(export.annotations.values())))
     lines = [
         *_findings(report),
-        f"{out or 'An import would give'}: {report.labelled} pictures with masks, from {tools}",
+        f"{out or 'An import would give'}: {report.labelled} images with masks, from {tools}",
         f"  labels    {', '.join(f'{value} {name}' for name, value in report.labels.items())}",
-        "The pictures keep their names, metadata and burnt-in text.",
+        "The images keep their names, metadata and burnt-in text.",
     ]
     if out is not None:
         lines.append(f"Next: fedward data check {quote(str(out))} --html check.html")

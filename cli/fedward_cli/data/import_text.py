@@ -116,7 +116,7 @@ def _totals(report: ImportReport) -> str:
 
 def _left_out(report: ImportReport) -> Iterator[str]:
     if report.other_files:
-        yield f"left out ({report.other_files}): files that are no DICOM, or a DICOMDIR"
+        yield f"left out ({report.other_files}): files that are not DICOM, or a DICOMDIR"
     for message, places in sorted(report.unused.places.items()):
         yield f"left out ({len(places)}): {message}"
 
@@ -125,6 +125,6 @@ def _findings(report: ImportReport) -> Iterator[str]:
     yield from _left_out(report)
     if report.unmapped:
         names = ", ".join(f'"{name}"' for name, _ in report.unmapped.most_common(_SHOWN_STRUCTURES))
-        yield f"left out ({len(report.unmapped)}): structures that are no label: {names}"
+        yield f"left out ({len(report.unmapped)}): structures that match no label: {names}"
     yield from finding_lines("note", report.notes)
     yield from finding_lines("problem", report.problems)

@@ -120,7 +120,7 @@ def write_pool(
             case of these splits.
     """
     if unknown := sorted(set(splits) - set(SPLITS)):
-        raise InputError(f"{listed(unknown)} is no split; choose among {listed(SPLITS)}")
+        raise InputError(f"{listed(unknown)} is not a split; choose among {listed(SPLITS)}")
     _check_destination(out, sites)
     read = {site: _read(site, sites[site], selection, earlier, min_cases) for site in sorted(sites)}
     chosen = {site: found for site, found in read.items() if any(each.split in splits for each in found.used)}
@@ -158,7 +158,7 @@ def _declaration(folders: Mapping[str, Path], sites: Mapping[str, _Site], splits
         return Pool.model_validate({"sites": declared})
     except ValidationError as error:
         name = error.errors()[0]["input"]
-        raise InputError(f"{name}: is no site's name; use lower-case letters, digits and hyphens") from error
+        raise InputError(f"{name}: is not a valid site name; use lower-case letters, digits and hyphens") from error
 
 
 def _write(path: Path, text: str) -> None:

@@ -61,7 +61,7 @@ def remove_remnants(out: Path) -> None:
 def check_empty(out: Path) -> None:
     """Raise an InputError unless `out` is a new or an empty folder."""
     if out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise InputError(f"{out}: exists and is no empty folder; nothing is overwritten, so choose another")
+        raise InputError(f"{out}: exists and is not an empty folder; nothing is overwritten, so choose another")
 
 
 def _arrived(staging: Path) -> list[Path]:

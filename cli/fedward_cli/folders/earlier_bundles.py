@@ -25,7 +25,7 @@ def read_earlier_bundle(bundle: Path) -> Description:
         InputError: the built-in task did not deliver this bundle, or it is damaged.
     """
     foreign = InputError(
-        f"{bundle}: is no bundle of the built-in task, and predict runs no code of bundles; "
+        f"{bundle}: is not a bundle of the built-in task, and predict runs no code of bundles; "
         "use its own inference with `python -m monai.bundle run`"
     )
     try:

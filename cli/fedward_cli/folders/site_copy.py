@@ -135,7 +135,7 @@ def is_stripped_copy(weights: Path, receipt: Receipt) -> bool:
 
 
 def _other_weights(receipt: Receipt, weights: Path) -> InputError:
-    return InputError(f"--weights {weights}: is no file with the SHA-256 {receipt.model.sha256}; {_ask(receipt)}")
+    return InputError(f"--weights {weights}: is not a file with the SHA-256 {receipt.model.sha256}; {_ask(receipt)}")
 
 
 def _ask(receipt: Receipt) -> str:

@@ -85,7 +85,7 @@ def is_bundle(source: Path) -> bool:
 
 
 def _explain_folder(source: Path, arguments: Sequence[str]) -> str:
-    """Return the error for a folder that is given as a job's source, but is no MONAI bundle."""
+    """Return the error for a folder that is given as a job's source, but is not a MONAI bundle."""
     run = Folder(source)
     if run.plan.exists():
         return (

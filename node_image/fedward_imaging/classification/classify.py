@@ -175,7 +175,7 @@ def _read_lesion(file: Path, values: Sequence[int], grid: Grid, shape: tuple[int
     if lesion is None:
         raise ValueError(f"{file} marks no lesion; if the scan shows one, draw it")
     if lesion.has_others:
-        warnings.warn(f"{file} has several separate lesions, and only the largest is classified", stacklevel=2)
+        warnings.warn(f"{file} has several connected components, and only the largest is classified", stacklevel=2)
     return lesion.box
 
 

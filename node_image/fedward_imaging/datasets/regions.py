@@ -50,7 +50,7 @@ def region_codes(
     """
     regions = [{value for name in names for value in labels[name]} for names in _region_labels(labels, data, may_list)]
     if not data.regions and not set() < regions[2] < regions[1] < regions[0]:
-        cause = f"{_known(labels, may_list)}, which is no brain tumour"
+        cause = f"{_known(labels, may_list)}, which is not a brain tumour"
         remedy = "set data.regions to what to segment"
         raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
     rows: dict[int, bytearray] = defaultdict(lambda: bytearray(len(regions)))

@@ -69,7 +69,7 @@ def is_dicom(source: Source) -> bool:
     if program := _compressor_of_dicom(source, start):
         raise DicomError(f"a DICOM file is compressed with {program}; unpack it first with `{program} -d`")
     if _is_remnant(Path(str(source)), start):
-        raise DicomError("a file is empty, cut short or no DICOM; copy or export it again, or remove it")
+        raise DicomError("a file is empty, cut short or not DICOM; copy or export it again, or remove it")
     return False
 
 

@@ -142,7 +142,7 @@ def _rescale(groups: FunctionalGroups) -> tuple[float, float]:
             keywords = ("RealWorldValueSlope", "RealWorldValueIntercept")
     values = {keyword: holder.number(keyword) for keyword in keywords}
     if any(value is None and holder.text(keyword) for keyword, value in values.items()):
-        raise DicomError("an image's rescale slope or intercept is no number; export the series again")
+        raise DicomError("an image's rescale slope or intercept is not a number; export the series again")
     slope, intercept = values.values()
     is_empty_pet_slice = slope == 0 and groups.file.text("Modality") == "PT"
     return 0 if is_empty_pet_slice else slope or 1, intercept or 0

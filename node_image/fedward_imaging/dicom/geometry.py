@@ -91,7 +91,7 @@ def axes_of(orientation: Sequence[float]) -> Floats:
     """Return three unit vectors as rows: along a row of pixels, along a column, and the normal."""
     given = np.reshape(orientation, (2, 3))
     if np.abs(given @ given.T - np.eye(2)).max() > 0.02:
-        raise DicomError("an image's orientation is no pair of perpendicular directions; export the series again")
+        raise DicomError("an image's orientation is not a pair of perpendicular directions; export the series again")
     axes = np.vstack([given, np.cross(*given)])
     return np.asarray(axes / np.linalg.norm(axes, axis=1, keepdims=True))
 

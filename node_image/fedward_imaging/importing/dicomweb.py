@@ -48,7 +48,7 @@ _SOP_CLASS = "00080016"
 _INSTANCE_COUNT = "00201208"
 _SERIES_INSTANCE_COUNT = "00201209"
 _EXPORT = "ask the PACS's administrator, or export the studies as files"
-_NOT_DOWNLOADED = "reports, plans, videos and other objects that are no scans, which were not downloaded"
+_NOT_DOWNLOADED = "reports, plans, videos and other objects that are not scans, which were not downloaded"
 _REMEDIES = {
     403: "check --token-file and its rights",
     404: "check the address, which often ends in /dicom-web",
@@ -305,7 +305,7 @@ class Pacs:
             return _UnavailableError("the PACS does not respond in time; run again to resume")
         if not isinstance(error, requests.HTTPError):
             kind = type(error).__name__
-            return _StudyError(f"a response is incomplete or no DICOMweb ({kind}); check the address, and run again")
+            return _StudyError(f"a response is incomplete or not DICOMweb ({kind}); check the address, and run again")
         status = error.response.status_code
         if status == HTTPStatus.UNAUTHORIZED:
             return CannotImportError(

@@ -189,7 +189,7 @@ class Rules(_Model):
         if len(spellings) < len(self.label_names):
             raise ValueError("a label appears twice under labels and undrawn, perhaps in another spelling; keep one")
         if "background" in spellings:
-            raise ValueError("the background is no label; remove it")
+            raise ValueError("the background is not a label; remove it")
         if empty := [label for label, names in (self.labels or {}).items() if not names]:
             raise ValueError(f"the label {empty[0]} has no structure names; add some, or move it to undrawn")
         if unknown := [name for name in self.optional if label_name(name) not in spellings]:

@@ -93,7 +93,7 @@ def check_size(shape: Iterable[int]) -> None:
     """
     sizes = tuple(map(int, shape))
     if len(sizes) < 2 or min(sizes) < 1:
-        raise unreadable(f"a file has {sizes} voxels and is no 2D or 3D image", "export it again")
+        raise unreadable(f"a file has {sizes} voxels and is not a 2D or 3D image", "export it again")
     if math.prod(sizes) > MOST_VOXELS:
         raise unreadable(f"a file declares {sizes} voxels, and the limit is {MOST_VOXELS:,}", "crop or resample it")
 

@@ -146,7 +146,7 @@ def _address(text: str) -> str:
     """Read host:port; Kubernetes gives an IPv6 address without the brackets that gRPC requires."""
     host, _, port = text.rpartition(":")
     if not (host and port.isdecimal()):
-        raise argparse.ArgumentTypeError(f'"{text}" is no address; write it as host:port')
+        raise argparse.ArgumentTypeError(f'"{text}" is not an address; write it as host:port')
     return f"[{host}]:{port}" if ":" in host and not host.startswith("[") else text
 
 

@@ -155,7 +155,7 @@ def _text_of(root: Path, path: Path) -> str:
         raise UnreadableOptOutsError(detail, "give it the permissions of the scans") from None
     except UnicodeError:
         is_named_as_text = path.suffix.lower() in TEXTS
-        cause, remedy = (f"{shown} is no text file", "save it as UTF-8") if is_named_as_text else unread
+        cause, remedy = (f"{shown} is not a text file", "save it as UTF-8") if is_named_as_text else unread
         raise UnreadableOptOutsError(cause, remedy) from None
 
 

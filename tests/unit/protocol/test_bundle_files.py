@@ -36,7 +36,7 @@ def test_lists_of_cases_are_left_out(tmp_path):
 
 @pytest.mark.parametrize(
     ("files", "message"),
-    [({"train.py": ""}, "no configuration in configs/"), ({"configs/train.json": "1" * 2_000_000}, "into an image")],
+    [({"train.py": ""}, "configs/ has no configuration"), ({"configs/train.json": "1" * 2_000_000}, "into an image")],
 )
 def test_a_folder_without_a_usable_bundle_is_refused(tmp_path, files, message):
     with pytest.raises(RefusedError, match=message):

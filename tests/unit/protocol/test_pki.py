@@ -153,13 +153,13 @@ def test_a_request_is_certified_for_its_own_key():
 @pytest.mark.parametrize(
     ("pem", "why"),
     [
-        (b"", "no valid PEM certificate request"),
-        (b"-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n", "no valid PEM"),
+        (b"", "not a valid PEM certificate request"),
+        (b"-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n", "not a valid PEM"),
         (request(), "subject alternative names and nothing else"),
         (request(x509.DNSName(NAME)), "one URI"),
         (request(URI, x509.UniformResourceIdentifier("spiffe://fed.example/hub")), "one URI"),
         (request(URI, x509.RFC822Name("a@example.org")), "one URI and DNS names, nothing else"),
-        (request(x509.UniformResourceIdentifier("https://example.org")), "no identity of a federation"),
+        (request(x509.UniformResourceIdentifier("https://example.org")), "not an identity of a federation"),
         (request(URI, key=ec.generate_private_key(ec.SECP384R1())), "not EC P-256"),
         (request(URI, key=rsa.generate_private_key(65537, 2048)), "not EC P-256"),
         (request(URI, subject=[x509.NameAttribute(NameOID.COMMON_NAME, "hub")]), "it has a subject"),
@@ -180,7 +180,7 @@ def test_a_modified_request_is_refused():
 
 @given(st.binary(max_size=300))
 def test_random_bytes_are_refused(junk):
-    with pytest.raises(ValueError, match="it is no valid PEM"):
+    with pytest.raises(ValueError, match="it is not a valid PEM"):
         pki.read_request(junk)
 
 

@@ -45,7 +45,7 @@ FINDINGS = {
         "If these scans show a lesion, segment it.",
     ),
     NoticeCode.SEVERAL_LESIONS: (
-        "a mask has several separate lesions, and only the largest is classified",
+        "a mask has several connected components, and only the largest is classified",
         (
             "If the class refers to a smaller lesion, erase the others. To classify every lesion, give each its own "
             "mask and copy of the scan."

@@ -17,7 +17,7 @@ from fedward_protocol.reasons import Reason
 
 MOST_BYTES = 512 << 20
 UNCLASSIFIED = ""
-BOXES_FILLED = "rectangles are filled; if they only frame an object, they are no masks"
+BOXES_FILLED = "rectangles are filled; if they only frame an object, they are not masks"
 LINES_LEFT_OUT = "a line has no area, and is left out; to draw it, give --line-width in pixels"
 
 Size = tuple[int, int]

@@ -320,7 +320,7 @@ class _Site:
         )
         key = serialization.load_pem_private_key(self._certificate.credentials.key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise ValueError("the site's key is no elliptic curve's")
+            raise ValueError("the site's key is not an elliptic-curve key")
         keys.signature = key.sign(self._signed(keys), _ECDSA)
         return keys.SerializeToString()
 
@@ -359,7 +359,7 @@ class _Site:
             certificate.verify_directly_issued_by(trusted[issuer])
             key = certificate.public_key()
             if not isinstance(key, ec.EllipticCurvePublicKey):
-                raise ValueError("the certificate's key is no elliptic curve's")
+                raise ValueError("the certificate's key is not an elliptic-curve key")
             key.verify(keys.signature, self._signed(keys), _ECDSA)
             secagg.agree(self._state.mask_key, keys.mask_key, b"")  # fails for an invalid key
             return keys

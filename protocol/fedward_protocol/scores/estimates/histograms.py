@@ -131,7 +131,7 @@ class Histogram:
         if self.auc is not None and not (0 <= self.auc <= 1 and self.positive.cells and self.negative.cells):
             raise ValueError("a histogram has an impossible AUC")
         if self.threshold is not None and not 0 <= self.threshold <= 1:
-            raise ValueError("a histogram has a threshold that is no probability")
+            raise ValueError("a histogram has a threshold that is not a probability")
         are_distinct = len({each.called for each in self.mistakes}) == len(self.mistakes)
         have_counts = all(each.cases >= max(1, each.patients) for each in self.mistakes)
         were_missed = sum(each.cases for each in self.mistakes) <= self.positive.cases - self.positive.correct

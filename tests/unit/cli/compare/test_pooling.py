@@ -236,7 +236,7 @@ def test_what_cannot_be_pooled_is_refused(tmp_path):
         (pool, {"north": north, "flat": flat}, SPLITS, "2D images at flat"),
         (pool, {"north": north, "other": other}, SPLITS, "share no channel"),
         (pool, {"north": north}, ["test"], "no site has a case"),
-        (pool, {"North": north}, SPLITS, "North: is no site's name"),
+        (pool, {"North": north}, SPLITS, "North: is not a valid site name"),
         (pool, {"north": tmp_path / "nowhere"}, SPLITS, "missing or empty"),
         (tmp_path / "second", {"north": pool}, SPLITS, "is a pool"),
         (other, {"north": north}, SPLITS, "holds other files"),
