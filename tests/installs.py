@@ -16,6 +16,7 @@ from pathlib import Path
 import nibabel
 import numpy as np
 import pytest
+from tests import tutorials
 from tests.releases import ROOT
 from tests.unit.cli.importing.exports import LIVER, assert_labels, write_study
 from tests.unit.cli.scans import LABELS, write_site
@@ -88,6 +89,22 @@ def test_the_command_in_an_error_installs_what_is_missing(source, sources, shell
     (line,) = shell("fedward data check north", code=1).stderr.splitlines()
     shell(line.partition("install it with: ")[2])
     shell("fedward data check north")
+
+
+def test_the_readme_installs_with_pip_from_a_clone(tmp_path):
+    subprocess.run(["git", "clone", "--quiet", ROOT, tmp_path], check=True)
+    lines = [line for line in tutorials.commands("../README.md", "Try it") if not line.startswith("make ")]
+    assert any(line.startswith("pip install") for line in lines)
+    script = "\n".join([*lines, "fedward data check data/lesions/north"])
+    environment = os.environ | {"PYTHONPATH": ""}
+
+    done = subprocess.run(
+        ["bash", "-ec", script], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+    )
+
+    shutil.rmtree(tmp_path / ".venv", ignore_errors=True)  # gigabytes
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "72 usable" in done.stdout
 
 
 def install_lowest(shell, extra, wheel):
