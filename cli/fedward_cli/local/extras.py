@@ -16,7 +16,8 @@ from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.jobs.machine import cores, gpu_variables, takes_turns
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked, tested_model_variable
-from fedward_cli.records import EXAMPLES, read_result
+from fedward_cli.records import EXAMPLES, Result, read_result
+from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.tasks import commands_of
 from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.plan import Plan
@@ -57,10 +58,7 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
         return
     (folder.out / EXAMPLES).mkdir(exist_ok=True)
     result = read_result(folder.out)
-    # The examples are validation cases, and a site that is small for its minCases has none.
-    validating = {site.name for site in result.sites if site.validation_cases}
-    preferred = sorted(plan.quorum_sites, key=lambda site: site not in validating)
-    outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in preferred[:_MAX_EXAMPLE_SITES]}
+    outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in _example_sites(plan, result)}
     missing = {site: out for site, out in outs.items() if not out.exists()}
     threads = max(1, cores() // max(1, len(missing)))
     common = ["examples", "--plan", str(folder.plan), "--model", str(folder.model)]
@@ -73,6 +71,28 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
         own = ["--data", str(sites[site]), "--state", str(folder.trainer(site)), "--out", str(out)]
         drawings.append(train(f"examples-{site}", threads, *common, *own))
     await asyncio.gather(*drawings)
+
+
+def _example_sites(plan: Plan, result: Result) -> list[str]:
+    """Choose the sites whose cases are pictured: the worst and the best by their main score, and some between them."""
+    scores: dict[str, float] = {}
+    pictured = "external" if plan.only_tests else "validation"
+    for split in scoreboard(result):
+        if split.split != pictured:
+            continue
+        for site in plan.quorum_sites:
+            if score := split.get(site, *split.main):
+                scores[site] = score.value
+    ranked = sorted(scores, key=scores.__getitem__)
+    if len(ranked) > _MAX_EXAMPLE_SITES:
+        step = (len(ranked) - 1) / (_MAX_EXAMPLE_SITES - 1)
+        return [ranked[round(position * step)] for position in range(_MAX_EXAMPLE_SITES)]
+
+    # A site that is small for its minCases has no validation cases to show.
+    validating = {site.name for site in result.sites if site.validation_cases}
+    unscored = [site for site in plan.quorum_sites if site not in scores]
+    unscored.sort(key=lambda site: site not in validating)
+    return [*ranked, *unscored][:_MAX_EXAMPLE_SITES]
 
 
 def write_label_pages(folder: Folder, plan: Plan) -> None:

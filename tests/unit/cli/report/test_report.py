@@ -279,6 +279,15 @@ def test_one_flag_writes_a_copy_without_scans(tmp_path, command):
         assert sign not in copy.read_text("utf-8")
 
 
+@pytest.mark.parametrize("pictured", [runs.SITES[:2], runs.SITES])
+def test_the_examples_say_when_they_leave_out_hospitals(tmp_path, pictured):
+    out = runs.write(tmp_path, runs.result())
+    for site in pictured:
+        add_example(out, site)
+
+    assert ("of 4 hospitals" in Page(out).text.partition("Example cases")[2][:30]) == (len(pictured) < 4)
+
+
 def test_an_example_in_colour_keeps_its_colours(tmp_path):
     add_example(runs.write(tmp_path, runs.result()), "north", colours_0=np.full((8, 8, 3), (200, 210, 40)).T)
 
