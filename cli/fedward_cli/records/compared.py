@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import Field
 
 from fedward_cli.records.files import Count, Duration, Record, Value
-from fedward_cli.records.scores import Split
+from fedward_cli.records.scores import Overlap, Split
 
 FALSE_ALARMS = "false_alarms"
 """The metric for the share of patients in whom a model marks a region that their label lacks."""
@@ -36,6 +36,7 @@ class ComparedScore(Record):
         folds: the number of folds whose tests are joined; None without a cross-validation.
         is_held_out_set: whether the split "external" has patients who are not those of another hospital.
         by_fold: the score on each fold's test patients, by the fold's number; a fold without a score is left out.
+        overlap: "found" if a compared model has seen patients of the split, or "unknown" if one may have.
     """
 
     variant: str
@@ -59,3 +60,4 @@ class ComparedScore(Record):
     folds: Count | None = Field(None, exclude_if=lambda value: value is None)
     is_held_out_set: bool = Field(default=False, exclude_if=lambda value: not value)
     by_fold: dict[int, Value] = Field(default={}, exclude_if=lambda value: not value)
+    overlap: Overlap | None = Field(None, exclude_if=lambda value: value is None)

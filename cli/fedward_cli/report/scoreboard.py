@@ -291,14 +291,20 @@ class SplitScores:
         return Table(["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"], rows)
 
     def alone(self, gain: Score) -> str:
-        """Return the formatted score of the model that was trained alone: the federated model's score minus `gain`.
+        """Return the formatted score of the model that was trained alone, or the placeholder for unknown."""
+        joined = self.get(gain.site, gain.metric, gain.label)
+        alone = self.value_alone(gain)
+        return UNKNOWN if joined is None or alone is None else wording.number(alone, joined)
 
-        If the two weight their cases differently and cannot be subtracted, the placeholder for unknown is returned.
+    def value_alone(self, gain: Score) -> float | None:
+        """Return the score of the model that was trained alone: the federated model's score minus `gain`.
+
+        It is None if the two weight their cases differently and cannot be subtracted.
         """
         joined = self.get(gain.site, gain.metric, gain.label)
-        if joined and _are_weighted_alike(joined, gain):
-            return wording.number(joined.value - gain.value, joined)
-        return UNKNOWN
+        if joined is None or not _are_weighted_alike(joined, gain):
+            return None
+        return joined.value - gain.value
 
     def verdict(self, gain: Score) -> str:
         """Return a verdict such as "better" or "not clearly different" on the federated model.

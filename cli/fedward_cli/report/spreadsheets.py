@@ -10,6 +10,7 @@ from fedward_cli.records import TABLES, Result, RoundRecord, Score, SiteResult, 
 from fedward_cli.records.rounds import overall_loss_curve
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report.data import overall_curves
+from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.wording import curve_cases
 from fedward_protocol.files import write_file
 from fedward_protocol.spreadsheets import csv_text
@@ -19,8 +20,7 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     """Write `scores.csv`, `sites.csv`, `rounds.csv`, and for a classifier `roc.csv` and `calibration.csv`."""
     folder = out / TABLES
     folder.mkdir(exist_ok=True)
-    scores = (each.model_dump() for each in scores_of(result))
-    write_csv(folder / "scores.csv", Score.model_fields, (each.values() for each in scores))
+    write_csv(folder / "scores.csv", (*Score.model_fields, "alone"), _scores(result))
     fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans")]
     # Released columns keep their places, so these come last, in the order in which they were added.
     added = ["traits", "validation_fold", "test_overlap", "is_held_out_set"]
@@ -71,6 +71,16 @@ def write_scores_by_run(path: Path, runs: Mapping[str, Sequence[Score]]) -> None
 
 def _cell(value: object) -> object:
     return " ".join(map(str, value)) if isinstance(value, tuple) else value
+
+
+def _scores(result: Result) -> Iterator[tuple[object, ...]]:
+    """Yield the rows of `scores.csv`. A gain is followed by the score of the model that was trained alone."""
+    splits = {each.split: each for each in scoreboard(result)}
+    for score in scores_of(result):
+        alone = None
+        if score.statistic == "gain" and score.split in splits:
+            alone = splits[score.split].value_alone(score)
+        yield *score.model_dump().values(), alone
 
 
 def _write_subgroups(path: Path, result: Result) -> None:

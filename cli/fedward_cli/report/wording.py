@@ -10,7 +10,7 @@ from datetime import timedelta
 from fedward_cli.records import Result, Score, Split
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import OF_SITES, split_name
-from fedward_cli.records.scores import UNBOUNDED
+from fedward_cli.records.scores import UNBOUNDED, Overlap
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
 from fedward_protocol.classifier import show_threshold
@@ -218,25 +218,38 @@ def meaning(split: Split, result: Result) -> str:
     return "held-out cases that were scored during training"
 
 
+def overlap_of(split: Split, result: Result) -> Overlap | None:
+    """Return "found" if the model has seen test patients of a split, and "unknown" if that could not be ruled out."""
+    if split == "validation":
+        return None
+    is_external = split == "external"
+    of_sites = {site.test_overlap for site in result.sites if site.is_external == is_external}
+    if "found" in of_sites:
+        return "found"
+    if "unknown" in of_sites:
+        return "unknown"
+    if is_external and None in of_sites and result.network and result.network.has_initial_weights:
+        # Neither a cluster nor a release before 0.10 compares these patients with those of the initial weights.
+        return "unknown"
+    return None
+
+
 def _meaning_of_test(result: Result) -> str:
     whom = f"{result.counted}s from the training sites"
-    overlap = {site.test_overlap for site in result.sites if not site.is_external}
-    if "found" in overlap:
+    overlap = overlap_of("test", result)
+    if overlap == "found":
         return f"{whom}; {_OVERLAP_FOUND}"
-    if "unknown" in overlap:
+    if overlap == "unknown":
         return f"{whom}, held out in this job; {_OVERLAP_UNKNOWN}"
     return f"{whom}, not used for training or model selection"
 
 
 def _meaning_of_external(result: Result) -> str:
     sites = [site for site in result.sites if site.is_external]
-    overlap = {site.test_overlap for site in sites}
-    if "found" in overlap:
+    overlap = overlap_of("external", result)
+    if overlap == "found":
         return _OVERLAP_FOUND
-    is_unknown = "unknown" in overlap
-    if None in overlap and result.network and result.network.has_initial_weights:
-        # Neither a cluster nor a release before 0.10 compares these patients with those of the initial weights.
-        is_unknown = True
+    is_unknown = overlap == "unknown"
 
     whom = "sites that did not train in this job" if is_unknown else "sites that took no part in training"
     held_out = [site.name for site in sites if site.is_held_out_set]
@@ -251,12 +264,12 @@ def split_term(split: Split, result: Result) -> str:
     """Return what a reader calls a split. Only the patients of another hospital are "external"."""
     if split != "external":
         return split
+    if overlap_of(split, result) == "found":
+        return "overlapping test"
     sites = [site for site in result.sites if site.is_external]
     held_out = [site for site in sites if site.is_held_out_set]
     if held_out and held_out == sites:
         return "held-out test"
-    if any(site.test_overlap == "found" for site in sites):
-        return "overlapping test"
     if held_out:
         return "held-out and external test"
     return "external"

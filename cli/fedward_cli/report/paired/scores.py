@@ -11,12 +11,13 @@ from statistics import fmean
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split, read_rounds, shown_metric
 from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.records.findings import TEST_MISSING
+from fedward_cli.records.scores import Overlap
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
 from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
-from fedward_cli.report.wording import plural, split_term
+from fedward_cli.report.wording import overlap_of, plural, split_term
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.means import UNLIMITED
 from fedward_protocol.scores.known_metrics import known_metric, split_name
@@ -271,8 +272,16 @@ class PairedScores:
                 folds=self.folds,
                 is_held_out_set=split == "external" and is_held_out_set,
                 by_fold=self._by_fold(metric, runs, keys),
+                overlap=self._overlap(split),
             )
         return rows
+
+    def _overlap(self, split: Split) -> Overlap | None:
+        """Return the most serious overlap of any training, because it affects the differences of all rows."""
+        of_runs = {overlap_of(split, run.result) for run in self.trainings}
+        if "found" in of_runs:
+            return "found"
+        return "unknown" if "unknown" in of_runs else None
 
     def _by_fold(self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey]) -> dict[int, float]:
         """Return a variant's score on each fold's share of some cases, averaged over the seeds."""

@@ -30,6 +30,13 @@ _OPTIMISTIC = (
     "The validation set was used to select the best checkpoints, so the scores are optimistic. Add --test-fraction "
     "in a new run to compare on test patients."
 )
+_OVERLAP = {
+    "found": (
+        "A model has seen some of these patients or near-duplicates of their scans, so its score may be too high. "
+        "Each run's own report says whether it is affected."
+    ),
+    "unknown": "Overlap with a model's training data could not be ruled out.",
+}
 _AFTER_SEEDS = ("value_low", "value_high")
 """These columns follow the seeds, so that those of version 0.7 keep their positions."""
 _OF_SECONDARY = ("metric", "value", "value_low", "value_high", "difference", "low", "high", "patients")
@@ -73,16 +80,25 @@ def tables_of(scores: Sequence[ComparedScore], counted: str, subject: str = "tra
 
 def heading_of(score: ComparedScore, counted: str) -> str:
     """Return what was scored on whom, such as "Dice on 12 test patients"."""
-    whom = f"held-out {counted}" if score.split == "external" else f"{score.split} {counted}"
-    where = " at sites that did not train" if score.split == "external" and not score.is_held_out_set else ""
+    kind: str = score.split
+    where = ""
+    if score.overlap:
+        kind = "test"
+    elif score.split == "external":
+        kind = "held-out"
+        where = "" if score.is_held_out_set else " at sites that did not train"
+    whom = wording.plural(score.patients, f"{kind} {counted}")
     folds = f" in {score.folds} folds" if score.folds else ""
-    return f"{_title(score)} on {wording.plural(score.patients, whom)}{where}{folds}"
+    seen = ", some already seen by a model" if score.overlap == "found" else ""
+    return f"{_title(score)} on {whom}{where}{folds}{seen}"
 
 
 def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
     first = scores[0]
     if first.split == "validation":
         yield _OPTIMISTIC
+    if first.overlap:
+        yield _OVERLAP[first.overlap]
     if first.folds:
         yield LIMITS
     if (alarms := first.secondary) and alarms.metric == FALSE_ALARMS:
@@ -143,7 +159,7 @@ def _fold_numbers(scores: Sequence[ComparedScore]) -> range:
 def _write_rows(path: Path, scores: Sequence[ComparedScore]) -> None:
     folds = _fold_numbers(scores)
     seeds = sorted({seed for score in scores for seed in score.seeds})
-    left_out = ("seeds", "rare_classes", "secondary", "folds", "by_fold", "is_held_out_set", *_AFTER_SEEDS)
+    left_out = ("seeds", "rare_classes", "secondary", "folds", "by_fold", "is_held_out_set", "overlap", *_AFTER_SEEDS)
     fields = [name for name in ComparedScore.model_fields if name not in left_out]
 
     def row(score: ComparedScore) -> list[object]:

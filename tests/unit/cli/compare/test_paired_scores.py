@@ -18,19 +18,20 @@ from tests.unit.imaging.segmentation.factories import a_plan, constant_network, 
 import fedward
 from fedward.scores import CaseScores
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import BASELINES, Baselines, ComparedScore, read_baselines, write_record
+from fedward_cli.records import BASELINES, Baselines, ComparedScore, SiteResult, read_baselines, write_record
 from fedward_cli.records.result import Classification, Segmentation
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.report.paired.tables import tables_of, value_text, write_scores
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.classifier import scored_classes
+from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
 
 NAN = float("nan")
 
 
 def trained(parent, variant, scores, plan=None, seed=0, metric="dice", **fields):
-    """Store the validation scores of a local run with the site north, as its trainer does."""
+    """Store the scores of a local run with the site north, as its trainer does. Only an external site has a test."""
     plan = plan or a_plan()
     result = runs.result(("north",), seed=seed, metric=metric, **fields)
     folder = Folder(parent / f"{variant}-{seed}")
@@ -40,8 +41,18 @@ def trained(parent, variant, scores, plan=None, seed=0, metric="dice", **fields)
     folder.attempt.write_text(json.dumps({"attempt": 1, "data": {"north": str(parent / "data")}}))
     evaluated = SimpleNamespace(scores=scores, metrics=fedward.Scores(scores), evaluate_s=0)
     model = pb.ModelRef(digest=bytes.fromhex(result.model.digest))
-    Evaluations(folder.trainer("north"), plan).summarise(model, evaluated)
+    Evaluations(folder.trainer("north"), plan).summarise(model, evaluated, is_test=plan.only_tests)
     return Trained(variant, folder.out, result)
+
+
+def evaluated_at_north(parent, variant, dice, **facts):
+    """Store an evaluation of a given model at north, and record these facts about that site."""
+    fields = a_plan().model_dump(by_alias=True)
+    fields["sites"] = fields["evaluation"]["externalSites"] = ["north"]
+    fields["model"]["initial"] = "ab" * 32
+    fields["rounds"]["count"] = 0
+    site = SiteResult(name="north", is_external=True, **facts)
+    return trained(parent, variant, of_cases(dice=dice), Plan.model_validate(fields), sites=(site,))
 
 
 def of_cases(drawn=None, **values):
@@ -131,6 +142,34 @@ def compare(folder, first, second, metric="dice", **fields):
     both = {"first": first, "second": second}
     compared = [trained(folder, name, of_cases(**{metric: own}), metric=metric, **fields) for name, own in both.items()]
     return PairedScores(compared, "first")
+
+
+@pytest.mark.parametrize(
+    ("facts", "whom", "caution"),
+    [
+        ({"test_overlap": "not found"}, "held-out patients at sites that did not train", ""),
+        ({"is_held_out_set": True}, "held-out patients", ""),
+        ({"test_overlap": "unknown"}, "test patients", "could not be ruled out"),
+        ({"test_overlap": "found"}, "test patients, some already seen by a model", "may be too high"),
+        (
+            {"test_overlap": "found", "is_held_out_set": True},
+            "test patients, some already seen by a model",
+            "may be too high",
+        ),
+    ],
+)
+def test_patients_whom_one_model_may_have_seen_are_not_called_held_out(tmp_path, facts, whom, caution):
+    unseen = {"test_overlap": "not found"}
+    compared = [
+        evaluated_at_north(tmp_path, "first", [0.5, 0.6, 0.7, 0.8, 0.9], **unseen),
+        evaluated_at_north(tmp_path, "second", [0.6, 0.8, 0.7, 0.9, 0.8], **facts),
+    ]
+
+    (tables,) = tables_of(PairedScores(compared, "first").scores, "patient")
+
+    assert tables.heading == f"Dice on 5 {whom}"
+    assert caution in tables.caution
+    assert bool(tables.caution) == bool(caution)
 
 
 def test_a_programs_false_alarms_get_a_column(tmp_path):

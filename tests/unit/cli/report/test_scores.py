@@ -46,6 +46,7 @@ def plain(**values):
         ({"test_overlap": "unknown"}, "External"),
         ({"test_overlap": "found"}, "Overlapping test"),
         ({"is_held_out_set": True}, "Held-out test"),
+        ({"is_held_out_set": True, "test_overlap": "found"}, "Overlapping test"),
     ],
 )
 def test_only_unseen_patients_of_another_hospital_are_called_external(tmp_path, facts, term):
@@ -60,7 +61,7 @@ def test_only_unseen_patients_of_another_hospital_are_called_external(tmp_path, 
         assert term in text
         assert ("External" in text) == (term == "External")
         assert ("took no part in training" in text) == ("not found" in facts.values())
-    assert ("no external validation result" in card) == (term == "Held-out test")
+    assert ("no external validation result" in card) == ("is_held_out_set" in facts)
 
 
 def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):
@@ -130,6 +131,10 @@ def test_each_site_sees_whether_joining_was_worth_it(tmp_path):
         assert "(-0.130 to +0.130) not clearly different" in text
         assert "(-0.225 to -0.175) worse" in text
         assert "all sites 10 0.660 0.630 -0.030" in text
+    rows = [row for row in read_csv(tmp_path / "tables/scores.csv") if row["alone"]]
+    assert {row["statistic"] for row in rows} == {"gain"}
+    alone = {row["site"]: float(row["alone"]) for row in rows}
+    assert alone == pytest.approx({"": 0.66, "north": 0.7, "south": 0.6, "west": 0.7})
 
 
 @pytest.mark.parametrize(("cases", "is_named"), [((9, 3), True), ((3, 3), False)])
