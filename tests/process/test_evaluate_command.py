@@ -9,7 +9,7 @@ from PIL import Image
 from tests.e2e.lesion_pictures import draw
 from tests.process.in_process import fedward
 from tests.unit.cli import trained_models as models
-from tests.unit.cli.small_datasets import write, write_pairs
+from tests.unit.cli.small_datasets import scan_and_mask, write, write_pairs
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import a_plan
 
@@ -127,10 +127,14 @@ def test_a_prediction_leaves_the_callers_torch_as_it_was(bundle, east, tmp_path,
 @pytest.mark.parametrize("lesion", [None, "foreground"])
 def test_a_classifiers_evaluation_has_the_notes_of_its_prediction(tmp_path, lesion):
     north = write_pairs(tmp_path / "north", count=30, classes=("benign", "malignant"))
+    # If the classes looked alike, the run could deliver its initial model, which knows no training scans.
+    for malignant in range(1, 30, 2):
+        scan, mask = scan_and_mask(malignant)
+        write(north / f"images/p{malignant}.png", scan * (1 - mask))
     east = write_pairs(tmp_path / "east", count=4, classes=("benign", "malignant"))
     for number in range(4):
         write(east / f"images/p{number}.png", (np.indices((24, 24))[0] // (number + 1) % 2 * 200).astype(np.uint8))
-    options = {"targets": ["diagnosis"], "lesion": lesion, "effort": "quick", "rounds": 2, "quiet": True}
+    options = {"targets": ["diagnosis"], "lesion": lesion, "effort": "quick", "rounds": 3, "quiet": True}
     run = api.run(sites={"north": north}, out=tmp_path / "run", **options)
 
     tested = api.evaluate(run, east, out=tmp_path / "out", quiet=True)
