@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import Field
 
 from fedward_cli.records.files import Count, Duration, Record, Value
-from fedward_cli.records.scores import Overlap, Split
+from fedward_cli.records.scores import OverlapState, Split
 
 FALSE_ALARMS = "false_alarms"
 """The metric for the share of patients in whom a model marks a region that their label lacks."""
@@ -60,4 +60,4 @@ class ComparedScore(Record):
     folds: Count | None = Field(None, exclude_if=lambda value: value is None)
     is_held_out_set: bool = Field(default=False, exclude_if=lambda value: not value)
     by_fold: dict[int, Value] = Field(default={}, exclude_if=lambda value: not value)
-    overlap: Overlap | None = Field(None, exclude_if=lambda value: value is None)
+    overlap: OverlapState | None = Field(None, exclude_if=lambda value: value is None)

@@ -12,7 +12,7 @@ Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")
 """The splits in the order in which they are shown."""
 
-Overlap = Literal["found", "unknown"]
+OverlapState = Literal["found", "unknown"]
 """A doubt about a test: the model has seen some of its patients, or that could not be ruled out."""
 
 Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain", "within sites"]

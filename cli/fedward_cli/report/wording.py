@@ -10,7 +10,7 @@ from datetime import timedelta
 from fedward_cli.records import Result, Score, Split
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import OF_SITES, split_name
-from fedward_cli.records.scores import UNBOUNDED, Overlap
+from fedward_cli.records.scores import UNBOUNDED, OverlapState
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
 from fedward_protocol.classifier import show_threshold
@@ -218,7 +218,7 @@ def meaning(split: Split, result: Result) -> str:
     return "held-out cases that were scored during training"
 
 
-def overlap_of(split: Split, result: Result) -> Overlap | None:
+def overlap_of(split: Split, result: Result) -> OverlapState | None:
     """Return "found" if the model has seen test patients of a split, and "unknown" if that could not be ruled out."""
     if split == "validation":
         return None

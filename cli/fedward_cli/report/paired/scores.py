@@ -11,7 +11,7 @@ from statistics import fmean
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split, read_rounds, shown_metric
 from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.records.findings import TEST_MISSING
-from fedward_cli.records.scores import Overlap
+from fedward_cli.records.scores import OverlapState
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
 from fedward_cli.report.paired.linear_heads import is_linear_head
@@ -276,9 +276,13 @@ class PairedScores:
             )
         return rows
 
-    def _overlap(self, split: Split) -> Overlap | None:
+    def _overlap(self, split: Split) -> OverlapState | None:
         """Return the most serious overlap of any training, because it affects the differences of all rows."""
-        of_runs = {overlap_of(split, run.result) for run in self.trainings}
+        splits = [split]
+        if split == "test" and all(case.split != "external" for case in self._common.values()):
+            # Pooled training and training alone score these same patients at external sites.
+            splits.append("external")
+        of_runs = {overlap_of(each, run.result) for run in self.trainings for each in splits}
         if "found" in of_runs:
             return "found"
         return "unknown" if "unknown" in of_runs else None

@@ -31,7 +31,7 @@ NAN = float("nan")
 
 
 def trained(parent, variant, scores, plan=None, seed=0, metric="dice", **fields):
-    """Store the scores of a local run with the site north, as its trainer does. Only an external site has a test."""
+    """Store the scores of a local run with the site north, as its trainer does: of its test, if it has one."""
     plan = plan or a_plan()
     result = runs.result(("north",), seed=seed, metric=metric, **fields)
     folder = Folder(parent / f"{variant}-{seed}")
@@ -41,7 +41,9 @@ def trained(parent, variant, scores, plan=None, seed=0, metric="dice", **fields)
     folder.attempt.write_text(json.dumps({"attempt": 1, "data": {"north": str(parent / "data")}}))
     evaluated = SimpleNamespace(scores=scores, metrics=fedward.Scores(scores), evaluate_s=0)
     model = pb.ModelRef(digest=bytes.fromhex(result.model.digest))
-    Evaluations(folder.trainer("north"), plan).summarise(model, evaluated, is_test=plan.only_tests)
+    Evaluations(folder.trainer("north"), plan).summarise(
+        model, evaluated, is_test=plan.only_tests or bool(plan.data.test_share)
+    )
     return Trained(variant, folder.out, result)
 
 
@@ -170,6 +172,18 @@ def test_patients_whom_one_model_may_have_seen_are_not_called_held_out(tmp_path,
     assert tables.heading == f"Dice on 5 {whom}"
     assert caution in tables.caution
     assert bool(tables.caution) == bool(caution)
+
+
+def test_the_overlap_of_a_pooled_training_counts_although_it_tests_at_an_external_site(tmp_path):
+    fields = a_plan().model_dump(by_alias=True)
+    fields["data"]["testFraction"] = 0.2
+    north = SiteResult(name="north", test_overlap="not found")
+    pooled_test = SiteResult(name="test", is_external=True, test_overlap="found")
+    run = trained(tmp_path, "pooled", of_cases(dice=[0.5] * 5), Plan.model_validate(fields), sites=(north, pooled_test))
+
+    (tables,) = tables_of(PairedScores([run], "pooled").scores, "patient")
+
+    assert tables.heading == "Dice on 5 test patients, some already seen by a model"
 
 
 def test_a_programs_false_alarms_get_a_column(tmp_path):
