@@ -23,6 +23,7 @@ VERSIONS = {
     "0.7.0": "6db2e44b",
     "0.8.0": "b9e14b93",
     "0.9.0": "dc61f5e2",
+    "0.10.0": "7d59fea8",
 }
 """The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())
