@@ -62,6 +62,7 @@ OFFERED = {
 """The Python names of each release's manual, by module. Before 0.3.0, every public name was offered."""
 OFFERED["0.8.0"] = OFFERED["0.7.0"]
 OFFERED["0.9.0"] = OFFERED["0.8.0"] | {"fedward_cli.api": OFFERED["0.8.0"]["fedward_cli.api"] | {"evaluate"}}
+OFFERED["0.10.0"] = OFFERED["0.9.0"]
 ENTRY_POINTS = ("fedward_node.trainer.__main__", "fedward_imaging.training.pretrained")
 """The modules that the manual runs with `python -m`."""
 RENAMED_MESSAGES = {"Vitals": "Throughput"}

@@ -2,6 +2,7 @@
 
 `tests/unit/node/gateway/test_first_release.py` has the token and the ledger of the first release.
 `tests/unit/cli/prediction/test_predict_resumption.py` has the journals of predictions, which need torch.
+`tests/unit/operator/site/test_studies.py` has the approvals of studies.
 """
 
 import functools
@@ -24,15 +25,22 @@ from fedward_cli.study.checked_records import local_records
 from fedward_imaging.survey import survey
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.scores.single_cases import Cases
+from fedward_node.gateway.storage.cohort_store import CohortStore
+from fedward_node.gateway.storage.study_cohorts import StudyCohorts
+from fedward_node.gateway.storage.study_subgroups import StudySubgroups
 from fedward_operator.site.statistics_store import StatisticsStore
+from fedward_protocol.datasets.cohort import Cohort, Member
 from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 from fedward_protocol.encodings.patches import apply_patches
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.job_token import Budget, PatientBudget, verify
-from fedward_protocol.plan import Fold, Plan
+from fedward_protocol.plan import Fold, JobIdentity, Plan
 from fedward_protocol.privacy.composition import JobLoss
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile
+from fedward_protocol.wire.federation_pb2 import SingleCases
 
 pytestmark = pytest.mark.heavy
 
@@ -43,6 +51,9 @@ TOKEN_FIELDS = {
     "0.4.0": {"same_patients": ["other"], "evaluation": {"max_epsilon": 8, "subgroups": ["sex"]}},
 }
 """Limits that a job token has had since a version."""
+
+STUDY = {"job": "uid-of-approved", "since": "2026-03-01T11:00:00Z"}
+TEST_CASES = [f"{number:016}" for number in range(4)]
 
 PREAMBLE = '''
 import importlib, json, sys
@@ -151,6 +162,24 @@ async def share():
 
 asyncio.run(share())
 """
+STUDY_SPLIT = """
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.scores.single_cases import Cases
+from fedward_node.gateway.storage.cohort_store import CohortStore
+from fedward_node.gateway.storage.study_cohorts import StudyCohorts
+from fedward_node.gateway.storage.study_subgroups import StudySubgroups
+from fedward_protocol.datasets.cohort import Cohort, Member
+from fedward_protocol.wire.federation_pb2 import SingleCases
+
+# The approved job never reads the data, so only the study's own records can hold later jobs to this one's patients.
+token = job_token(study=given["study"])
+cohort = Cohort("0" * 16, tuple(Member(each, each, "test", image=each) for each in given["test_cases"]))
+assert StudyCohorts(out / "gateway").admit(token, cohort)
+CohortStore(out / "gateway").write_cohort(token.job.uid, cohort)
+cases = Cases(SingleCases(patients=range(4), subgroups={"sex": {"values": [0, 0, 1, 1]}}))
+allowance = Allowance(2, True, (), False, True, 9, True, False, 9, frozenset(), subgroups={"sex": ("F", "M")})
+assert StudySubgroups(out / "gateway").are_kept(token, cases, allowance)
+"""
 WRITERS = {
     "early 0.1.0": INVITATION,
     "0.1.0": TOKEN_LEDGER_AND_PLANS,
@@ -158,6 +187,7 @@ WRITERS = {
     "0.7.0": RESERVATION,
     "0.8.0": CHECKED_CASES_AND_COPIES,
     "0.9.0": FOLDS_AND_HELD_STATISTICS,
+    "0.10.0": STUDY_SPLIT,
 }
 """The code that writes the formats which exist since a version."""
 
@@ -193,6 +223,7 @@ def written(tmp_path_factory):
         folder = tmp_path_factory.mktemp("written")
         examples = [path.name for path, spec in example_jobs(version).items() if needs_no_data(spec)]
         given = {"ca": CA, "token": token_fields(version), "examples": examples, "encodings": ENCODINGS}
+        given |= {"study": STUDY, "test_cases": TEST_CASES}
         releases.run_python(version, PREAMBLE + "".join(known_to(version, WRITERS)), folder, json.dumps(given))
         return folder
 
@@ -337,3 +368,24 @@ async def test_held_statistics_are_read_whole(written, version):
 
     assert (held.patients, held.held) == (60, True)
     assert held.model_dump(mode="json", by_alias=True, exclude_unset=True) == then
+
+
+@pytest.mark.parametrize("version", releases.each_since("0.10.0"))
+def test_a_study_keeps_its_test_patients_and_their_subgroups(written, version, tmp_path):
+    state = shutil.copytree(written(version) / "gateway", tmp_path / "gateway")
+    token = job_token(study=STUDY, job=JobIdentity(name="later", namespace="research", uid="uid-of-later"))
+    members = tuple(Member(each, each, "test", image=each) for each in TEST_CASES)
+    cohorts = StudyCohorts(state)
+
+    assert cohorts.first_cohort(token).members == members
+    assert not cohorts.admit(token, Cohort("0" * 16, members[1:]))
+    assert cohorts.admit(token, Cohort("0" * 16, members))
+
+    def are_kept(sexes):
+        cases = Cases(SingleCases(patients=range(4), subgroups={"sex": {"values": sexes}}))
+        allowance = Allowance(2, True, (), False, True, 9, True, False, 9, frozenset(), subgroups={"sex": ("F", "M")})
+        return StudySubgroups(state).are_kept(token, cases, allowance)
+
+    CohortStore(state).write_cohort(token.job.uid, Cohort("0" * 16, members))
+    assert not are_kept([0, 1, 0, 1])
+    assert are_kept([0, 0, 1, 1])
