@@ -13,7 +13,6 @@ import pytest
 
 from fedward import forkserver
 from fedward.sockets import socket_root
-from fedward_cli.local import reaper
 from fedward_cli.local.processes import (
     SHARED_FORKSERVERS,
     environment,
@@ -22,6 +21,7 @@ from fedward_cli.local.processes import (
     shared_socket,
 )
 from fedward_imaging.training.openmp import limit_spinning
+from hack import reaping
 from hack.kube.waiting import wait_until
 
 PLAIN = (sys.executable, "-m")
@@ -39,9 +39,6 @@ def shared_servers() -> Iterator[Share]:
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="fedward-", dir=socket_root()))
         stack.enter_context(pytest.MonkeyPatch.context()).setenv(SHARED_FORKSERVERS, folder)
-        command = [sys.executable, "-I", "-S", reaper.__file__]
-        reaping = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0))
-        stack.callback(reaping.kill)
 
         def share(modules: Sequence[str]) -> Path | None:
             if not forkserver.is_available():
@@ -58,8 +55,9 @@ def shared_servers() -> Iterator[Share]:
                 start_new_session=True,
             )
             stack.enter_context(server)
+            reaping.register(server.pid)
+            stack.callback(reaping.unregister, server.pid)
             stack.callback(server.kill)
-            reaping.stdin.write(f"+{server.pid}\n".encode())
             wait_until("the fork server listens", socket.exists)
             return socket
 

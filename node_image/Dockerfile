@@ -64,6 +64,12 @@ COPY scripts/requirements/node.txt /requirements.txt
 # Triton compiles kernels at run time, which takes a C compiler that is not in the image.
 RUN pip install --no-cache-dir --require-hashes -r /requirements.txt && pip uninstall --yes triton
 
+# Only for the end-to-end tests, whose nodes mount NVIDIA's libraries. Without those, this torch cannot be imported.
+FROM base AS torch-from-lock-without-nvidia
+COPY scripts/requirements/node.txt /requirements.txt
+RUN awk '/^[a-z]/ {skip = /^(triton==|nvidia-)/} !skip' /requirements.txt >/others.txt \
+    && pip install --no-cache-dir --no-deps --require-hashes -r /others.txt
+
 FROM torch-from-${TORCH_FROM} AS trainer
 COPY --from=pretrained /pretrained /pretrained
 COPY --from=wheel /wheels /wheels

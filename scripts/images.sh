@@ -5,6 +5,7 @@
 #   scripts/images.sh --push REGISTRY build all, and push them with scripts/push_images.sh
 #   scripts/images.sh --start         build all, and start the program of each once
 #   scripts/images.sh --bundle FILE   build all, and pack them with the charts and the manual for a site without internet
+#   scripts/images.sh --for-tests     build all, but the trainer without NVIDIA's libraries, as trainer-for-tests
 #   scripts/images.sh --base          where no registry answers, make a base for later builds with mmdebstrap
 #
 # Needs buildah (as root, or within `buildah unshare`) or docker with buildx, and bash 4.4.
@@ -33,7 +34,7 @@ images=(operator aggregator tracker ingress-proxy gateway trainer cli)
 [ -z "${CUDA12:-}" ] || images+=(trainer-cuda12)
 declare -A folders=(
   [operator]=operator [aggregator]=server_image [tracker]=server_image [ingress-proxy]=server_image
-  [gateway]=node_image [trainer]=node_image [trainer-cuda12]=node_image [cli]=cli
+  [gateway]=node_image [trainer]=node_image [trainer-cuda12]=node_image [trainer-for-tests]=node_image [cli]=cli
 )
 platform=(--platform "${PLATFORM:-linux/amd64}")
 [ "${platform[1]} $(uname -m)" != "linux/amd64 x86_64" ] || platform=()  # the builder's own
@@ -55,7 +56,8 @@ if command -v buildah >/dev/null; then
     break
   done
   build() { buildah build --quiet --layers --isolation chroot "${platform[@]}" "${mounts[@]}" "$@"; }
-  save() { buildah push --quiet --compression-format gzip --compression-level 1 "$1" "oci-archive:$2:$1"; }
+  # In its archive alone, the tests' trainer has the name that the charts use.
+  save() { buildah push --quiet --compression-format gzip --compression-level 1 "$1" "oci-archive:$2:${1/-for-tests/}"; }
   run() {
     local container code=0
     container=$(buildah from --pull-never "$1")
@@ -123,7 +125,9 @@ torch_build() {
 add_trainer_arguments() {
   local torch
   torch=$(torch_build "$1")
-  if [ "$torch" = default ]; then
+  if [ "$1 $torch" = "trainer-for-tests default" ]; then
+    arguments+=(--build-arg TORCH_FROM=lock-without-nvidia)
+  elif [ "$torch" = default ]; then
     arguments+=(--build-arg TORCH_FROM=lock)
   else
     arguments+=(--build-arg TORCH_FROM=index --build-arg "TORCH_BUILD=$torch")
@@ -142,7 +146,7 @@ build_images() {
   base=$(base_image)
   for name in "$@"; do
     tag=localhost/fedward-$name:$version
-    arguments=(--build-arg BASE_IMAGE="$base" --target "${name%-cuda12}")
+    arguments=(--build-arg BASE_IMAGE="$base" --target "${name/#trainer-*/trainer}")
     [[ $name != trainer* ]] || add_trainer_arguments "$name"
     if ! id=$(build "${arguments[@]}" -f "${folders[$name]}/Dockerfile" --tag "$tag" . 2>"$cache/log"); then
       cat "$cache/log" >&2
@@ -181,6 +185,9 @@ elif [ "${1:-}" = --push ]; then
   build_images "${images[@]}"
   archives=("${images[@]/%/.tar}")
   scripts/push_images.sh "$2" "${archives[@]/#/$cache/}"
+elif [ "${1:-}" = --for-tests ]; then
+  [ $engine = buildah ] || fail "the images for the tests take buildah; run: make nodes"
+  build_images "${images[@]/%trainer/trainer-for-tests}"
 elif [ "${1:-}" = --base ]; then
   has_own_base || pull_usual_base || make_own_base
 elif [ "${1:-}" = --start ]; then

@@ -7,9 +7,9 @@ import shutil
 import sys
 from pathlib import Path
 
-from hack.federation.installation import RESEARCH, Installation, archives
+from hack.federation.installation import RESEARCH, Installation
 from hack.kube.build import MISSING, binaries
-from hack.kube.component import command_of, kill_all
+from hack.kube.component import command_of, kill_all, leave_running
 from hack.kube.container_runtime import ContainerRuntime, unmount_below
 from hack.kube.network import Namespace
 
@@ -26,7 +26,7 @@ def up() -> int:
         sys.stderr.write("the demo is running or was not stopped properly; run make cluster-demo-down\n")
         return 1
     FOLDER.mkdir()
-    shown = Installation(FOLDER, archives())
+    shown = Installation(FOLDER)
     try:
         shown.start()
         _print("two clusters are running; the hospital's accepts no connections from outside")
@@ -39,7 +39,9 @@ def up() -> int:
     finally:
         if shown.gpus is not None:
             shown.gpus.stop()  # it runs in this process
-        (FOLDER / "pids.json").write_text(json.dumps([*shown.hub.pids(), *shown.hospital.pids()]))
+        pids = [*shown.hub.pids(), *shown.hospital.pids()]
+        (FOLDER / "pids.json").write_text(json.dumps(pids))
+        leave_running(pids)
         for cluster in (shown.hub, shown.hospital):
             _print(f"export KUBECONFIG={cluster.plane.admin_kubeconfig}   # {cluster.network.name}")
         _print(f"export PATH={binaries()}:$PATH\nmake cluster-demo-down   # stops everything")

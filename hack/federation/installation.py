@@ -18,6 +18,7 @@ from typing import Any
 import yaml
 
 from hack.federation import prometheus
+from hack.federation.images import archives, gather_gpu_libraries
 from hack.kube.build import FOR_NODES, binaries, build, cache
 from hack.kube.cluster import Cluster, hub_and_hospital
 from hack.kube.device_plugin import DevicePlugin
@@ -55,14 +56,21 @@ class Site:
 
 
 class Installation:
-    """The clusters and sites of one federation, with their state in `folder`."""
+    """The clusters and sites of one federation, with their state in `folder`.
 
-    def __init__(self, folder: Path, images: Mapping[str, Path]) -> None:
+    Unless `complete_images` is set, the trainer's image lacks NVIDIA's libraries, which are most of its size. The nodes
+    then mount those of this environment.
+    """
+
+    def __init__(self, folder: Path, *, complete_images: bool = False) -> None:
         found = binaries()
         assert found is not None
         build(found.parent, FOR_NODES)
-        self.folder, self._binaries, self._images = folder, found, dict(images)
+        self.folder, self._binaries = folder, found
+        gpu_libraries = None if complete_images else gather_gpu_libraries(folder / "nvidia")
+        self._images = archives(complete=gpu_libraries is None)
         self.hub, self.hospital = hub_and_hospital(found, folder)
+        self.hub.gpu_libraries = self.hospital.gpu_libraries = gpu_libraries
         self.sites = {
             site.name: site
             for site in (
@@ -222,13 +230,6 @@ class Installation:
             self.gpus.stop()
         for cluster in (self.hub, self.hospital):
             cluster.stop()
-
-
-def archives() -> dict[str, Path]:
-    """Build the images that have changed, and return the OCI archive of each by name."""
-    done = subprocess.run([ROOT / "scripts/images.sh"], stdout=subprocess.PIPE, text=True, check=True)
-    paths = [Path(line.split("\t")[1]) for line in done.stdout.splitlines()]
-    return {path.stem: path for path in paths}
 
 
 def ended(status: Mapping[str, Any]) -> str | None:

@@ -10,6 +10,7 @@ from urllib.parse import quote
 import yaml
 
 from hack.kube import scratch_image
+from hack.kube.build import PROMETHEUS
 from hack.kube.cluster import Cluster
 from hack.kube.waiting import PATIENCE_S
 
@@ -37,7 +38,7 @@ _ENDED = {"source_labels": ["__meta_kubernetes_pod_phase"], "regex": "Succeeded|
 def archive(folder: Path, binaries: Path) -> Path:
     """Build the image."""
     arguments = ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/data"]
-    return scratch_image.write(folder / "prometheus.tar", _IMAGE, binaries / "prometheus", arguments)
+    return scratch_image.write(folder / "prometheus.tar", _IMAGE, binaries / PROMETHEUS, arguments)
 
 
 class Prometheus:

@@ -28,6 +28,8 @@ class Cluster:
         dns = essentials.dns_address(network.host.services)
         self.machine = Machine(binaries, folder / "machine", network, self.plane, dns)
         self.volumes = folder / "volumes"
+        self.gpu_libraries: Path | None = None
+        """A folder that the nodes mount into every container; set it before they start."""
         self._helpers: list[Component] = []
 
     def prepare(self, images: Iterable[Path]) -> None:
@@ -35,7 +37,7 @@ class Cluster:
         self.plane.start()
         self.plane.start_controllers()
         self.plane.start_scheduler()
-        self.machine.runtime.start()
+        self.machine.runtime.start(self.gpu_libraries)
         needed = essentials.archives(self._binaries, self._folder / "essentials")
         self.machine.runtime.load([*needed, *images])
 
@@ -66,7 +68,7 @@ class Cluster:
 
             network.make()
             network.join(self.network)
-            machine.runtime.start()
+            machine.runtime.start(self.gpu_libraries)
             machine.runtime.load([*essentials.archives(self._binaries, self._folder / "essentials"), *images])
             machine.start()
             agent = _start_module(folder, "network_policy_agent", str(self.plane.admin_kubeconfig), network.name)

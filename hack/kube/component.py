@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
+from hack import reaping
 from hack.kube.waiting import PATIENCE_S
 
 _STOP_S = 10.0
@@ -21,12 +22,24 @@ class ComponentError(Exception):
 
 
 class Component:
-    """A running process."""
+    """A running process, which ends with this one at the latest."""
 
     def __init__(self, command: Sequence[str | Path], log: Path, name: str | None = None) -> None:
         self.name, self._log = name or Path(command[0]).name, log
-        with log.open("ab") as output:
-            self._process = subprocess.Popen([str(part) for part in command], stdout=output, stderr=output)
+        self._command = [str(part) for part in command]
+        self._start()
+
+    def _start(self) -> None:
+        # Linux divides the processors among sessions first, and each trainer and forked operator has its own.
+        with self._log.open("ab") as output:
+            self._process = subprocess.Popen(self._command, stdout=output, stderr=output, start_new_session=True)
+        reaping.register(self.pid)
+
+    def ensure_running(self) -> None:
+        """Start it again if it was stopped or has died."""
+        if self._process.poll() is not None:
+            reaping.unregister(self.pid)
+            self._start()
 
     @property
     def pid(self) -> int:
@@ -55,14 +68,22 @@ class Component:
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
+        reaping.unregister(self.pid)
 
     def kill(self) -> None:
         """End it as the kernel does."""
         self._process.kill()
         self._process.wait()
+        reaping.unregister(self.pid)
 
     def _tail(self) -> str:
         return self._log.read_text(errors="replace")[-_TAIL:]
+
+
+def leave_running(pids: Iterable[int]) -> None:
+    """Let these components run on after this process has ended."""
+    for pid in pids:
+        reaping.unregister(pid)
 
 
 def command_of(pid: int) -> str:

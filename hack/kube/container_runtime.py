@@ -20,6 +20,8 @@ from hack.kube.network import Namespace
 
 PAUSE = "localhost/pause:1"
 _REPLACED = "localhost/replaced:1"
+_GPU_LIBRARIES = "/usr/local/nvidia/lib64"
+"""Where a trainer's image looks for libraries that its node provides."""
 _CHUNK = 1 << 20
 _PLUGINS = ("/usr/lib/cni", "/opt/cni/bin")
 _CONFIG = """\
@@ -43,6 +45,7 @@ disabled_plugins = [
     default_runtime_name = "runc"
     [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
       runtime_type = "io.containerd.runc.v2"
+      base_runtime_spec = "{base_spec}"
 """
 
 
@@ -56,8 +59,8 @@ class ContainerRuntime:
         self.socket = self._state / "containerd.sock"
         self._process: Component | None = None
 
-    def start(self) -> None:
-        """Start it and wait until it answers.
+    def start(self, gpu_libraries: Path | None = None) -> None:
+        """Start it and wait until it answers. Every container gets the folder `gpu_libraries`, if there is one.
 
         Raises:
             ComponentError: it died, with the end of its log.
@@ -69,11 +72,9 @@ class ContainerRuntime:
         cni = self._folder / "cni"
         cni.mkdir(exist_ok=True)
         (cni / "pods.conflist").write_text(json.dumps(self._pod_network()))
-        config.write_text(
-            _CONFIG.format(
-                root=self._store, state=self._state, socket=self.socket, pause=PAUSE, plugins=plugins, cni=cni
-            )
-        )
+        base_spec = self._write_base_spec(gpu_libraries) if gpu_libraries else ""
+        paths = {"root": self._store, "state": self._state, "socket": self.socket, "plugins": plugins, "cni": cni}
+        config.write_text(_CONFIG.format(pause=PAUSE, base_spec=base_spec, **paths))
         command = [*self._machine.host.enter, "containerd", "--config", str(config)]
         self._process = Component(command, self._folder / "containerd.log", "containerd")
         self._process.wait_until(lambda: self._ctr("version").returncode == 0)
@@ -144,6 +145,16 @@ class ContainerRuntime:
             self._ctr("containers", "delete", container)
         for network in networks:
             subprocess.run(["ip", "netns", "delete", network.name], capture_output=True)
+
+    def _write_base_spec(self, gpu_libraries: Path) -> Path:
+        """Write containerd's default specification of a container, with one more mount."""
+        spec = json.loads(subprocess.check_output(["ctr", "oci", "spec"]))
+        del spec["process"]["rlimits"]  # containerd drops them only from its own default
+        mount = {"type": "bind", "source": str(gpu_libraries), "destination": _GPU_LIBRARIES}
+        spec["mounts"].append(mount | {"options": ["rbind", "ro"]})
+        file = self._folder / "base-spec.json"
+        file.write_text(json.dumps(spec))
+        return file
 
     def _import(self, archive: Path) -> None:
         """Import an archive without the blobs that are there already: containerd would write all of them again."""

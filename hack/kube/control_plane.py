@@ -8,7 +8,8 @@ import json
 import socket
 import ssl
 import urllib.error
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
@@ -77,14 +78,9 @@ class ControlPlane:
             *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"),
             *(f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"),
         )
-        self.start_api_server()
+        self._start_api_server()
 
-    def start_api_server(self) -> None:
-        """Start the API server, the first time or after `stop_api_server`, and wait until it is ready.
-
-        Raises:
-            ComponentError: it died, with the end of its log.
-        """
+    def _start_api_server(self) -> None:
         key = self.authority.service_account_key
         server = self._start(
             *("kube-apiserver", f"--etcd-servers=http://127.0.0.1:{self._etcd_port}", f"--secure-port={self._port}"),
@@ -104,7 +100,27 @@ class ControlPlane:
     def stop_api_server(self) -> None:
         """Stop the API server; etcd keeps the state."""
         self._connections.clear()
-        self._running.pop("kube-apiserver").stop()
+        self._running["kube-apiserver"].stop()
+
+    @contextmanager
+    def outage(self) -> Iterator[None]:
+        """Stop the API server for the time of a `with` block."""
+        self.stop_api_server()
+        try:
+            yield
+        finally:
+            self.ensure_running()
+
+    def ensure_running(self) -> None:
+        """Start each process again that was stopped or has died, and wait until the API server is ready.
+
+        Raises:
+            ComponentError: the API server died, with the end of its log.
+        """
+        for name, component in self._running.items():
+            component.ensure_running()
+            if name == "kube-apiserver":  # the later processes need it to start
+                component.wait_until(self._is_ready)
 
     def start_controllers(self, *more: str) -> None:
         """Start the controller manager: garbage collection, Jobs, namespaces' ends, signing."""

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from hack.kube.build import MISSING, binaries, cache
-from hack.kube.component import kill_all
+from hack.kube.component import kill_all, leave_running
 from hack.kube.control_plane import ControlPlane
 
 
@@ -30,6 +30,7 @@ def up(folder: Path) -> int:
         plane.start_nodes(f"{name}-1", f"{name}-2")
         pids += plane.pids()
         (folder / "pids.json").write_text(json.dumps(pids))
+        leave_running(plane.pids())
         sys.stdout.write(f"export KUBECONFIG={plane.admin_kubeconfig}   # {name}\n")
     sys.stdout.write(
         f"export PATH={found}:$PATH\nkubectl apply -f charts/common/files/crds\n# make kube-down ends both\n"

@@ -49,6 +49,18 @@ def hospital(tmp_path_factory):
         yield plane
 
 
+@pytest.fixture(autouse=True)
+def shared_clusters_run(request):
+    """A process that has died, or that a failed test has left stopped, must not fail the later tests of a worker."""
+    planes = [request.getfixturevalue(name) for name in ("hub", "hospital") if name in request.fixturenames]
+    for plane in planes:
+        plane.ensure_running()
+    yield
+    # The next module's fixtures are set up before this one runs again.
+    for plane in planes:
+        plane.ensure_running()
+
+
 @pytest.fixture(scope="session")
 def with_crds(hub, hospital):
     """Both clusters with Fedward's CustomResourceDefinitions."""

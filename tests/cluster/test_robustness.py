@@ -133,16 +133,15 @@ def test_a_restarted_operator_does_not_repeat_writes(running):
 @pytest.mark.thorough
 def test_operators_recover_from_an_outage_of_the_hubs_api_server(running):
     federation, north, hub, site = running
-    federation.hub.stop_api_server()
-    # Meanwhile the hospital continues.
-    pod = the_pod(federation.hospital, north, "trainer")
-    end_pod(federation.hospital, pod, 1)
-    wait_until(
-        "another trainer",
-        lambda: the_pod(federation.hospital, north, "trainer"),
-        is_it=lambda now: now["metadata"]["uid"] != pod["metadata"]["uid"],
-    )
-    federation.hub.start_api_server()
+    with federation.hub.outage():
+        # Meanwhile the hospital continues.
+        pod = the_pod(federation.hospital, north, "trainer")
+        end_pod(federation.hospital, pod, 1)
+        wait_until(
+            "another trainer",
+            lambda: the_pod(federation.hospital, north, "trainer"),
+            is_it=lambda now: now["metadata"]["uid"] != pod["metadata"]["uid"],
+        )
     federation.patch("brain", {"suspend": True})
 
     def is_suspended():
@@ -158,10 +157,9 @@ def test_operators_recover_from_an_outage_of_the_hubs_api_server(running):
 @pytest.mark.thorough
 def test_operators_recover_from_an_outage_of_a_hospitals_api_server(running):
     federation, north, _, site = running
-    federation.hospital.stop_api_server()
-    federation.patch("brain", {"suspend": True})
-    federation.wait_for("brain", "Suspended", "True")
-    federation.hospital.start_api_server()
+    with federation.hospital.outage():
+        federation.patch("brain", {"suspend": True})
+        federation.wait_for("brain", "Suspended", "True")
 
     def has_trainer():
         nonlocal site
@@ -181,14 +179,11 @@ def test_a_sites_operator_waits_for_its_api_server_when_it_starts_and_can_be_sto
         return waiting
 
     site.kill()
-    federation.hospital.stop_api_server()
-    try:
+    with federation.hospital.outage():
         site = restart_without_server(site)
         site.stop()
         assert site.process.returncode == 0
         restart_without_server(site)
-    finally:
-        federation.hospital.start_api_server()
     federation.patch("brain", {"suspend": True})
     wait_until("no trainer", lambda: jobs(federation.hospital, north), is_it=lambda left: not left)
 

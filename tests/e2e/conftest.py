@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from hack.federation.installation import RESEARCH, Installation, archives
+from hack.federation.installation import RESEARCH, Installation
 from hack.kube.build import MISSING, binaries
 from hack.kube.container_runtime import unmount_below
 from hack.kube.network import CONSOLE
@@ -35,7 +35,13 @@ def real_nodes():
 
 
 @pytest.fixture(scope="session")
-def bare(real_nodes):
+def complete_images():
+    """Whether the trainer's image contains NVIDIA's libraries, as a user's does."""
+    return False
+
+
+@pytest.fixture(scope="session")
+def bare(real_nodes, complete_images):
     """Two clusters with the hospitals' data and Fedward's images, but no installation."""
     if binaries() is None:
         pytest.skip(MISSING)
@@ -44,7 +50,7 @@ def bare(real_nodes):
     for left in (folder, Path("/run/fedward")):  # by a killed run
         unmount_below(left)
         shutil.rmtree(left, ignore_errors=True)
-    made = Installation(folder, archives())
+    made = Installation(folder, complete_images=complete_images)
     try:
         made.start()
         yield made

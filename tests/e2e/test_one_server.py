@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from hack.federation.installation import DOMAIN, ROOT, archives, ended
+from hack.federation.images import archives
+from hack.federation.installation import DOMAIN, ROOT, ended
 from hack.kube import essentials
 from hack.kube.build import cache
 from hack.kube.component import Component
@@ -128,7 +129,7 @@ def bundle(federation, tmp_path):
     """The manual's folder for one server: the unpacked bundle, and k3s with its installer, helm and images."""
     downloaded = [Path(K3S) / name for name in ("k3s", "install.sh")]
     assert all(file.is_file() for file in downloaded), MISSING
-    for name, archive in archives().items():
+    for name, archive in archives(complete=True).items():
         (tmp_path / f"{name}.tar").symlink_to(archive)
     for name in ("charts", "scripts"):
         shutil.copytree(ROOT / name, tmp_path / name)

@@ -29,6 +29,11 @@ HUB = "how-to/hub-admin.md"
 KINDS = "ns,crd,clusterrole,clusterrolebinding,validatingadmissionpolicy,validatingadmissionpolicybinding,csr"
 
 
+@pytest.fixture(scope="session")
+def complete_images():
+    return True
+
+
 @pytest.fixture(scope="module")
 def registry(bare, tmp_path_factory):
     """A registry that has the same name on this machine and on the hub's node, as kind's has."""

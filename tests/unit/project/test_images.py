@@ -72,6 +72,8 @@ CPU = LOCKED | {"TORCH_FROM": "index", "TORCH_BUILD": "cpu", "TORCH_INDEX": "htt
         ("trainer", {"TORCH_BUILD": "cpu", "OFFLINE": "1"}, LOCKED),
         ("trainer", {"TORCH_BUILD": "cpu", "OFFLINE": "1"} | MIRRORS, CPU | MIRRORS),
         ("trainer", {"FEDWARD_PRETRAINED": "docs"}, LOCKED | {"WEIGHTS_FROM": "folder"}),
+        ("trainer-for-tests", {}, LOCKED | {"TORCH_FROM": "lock-without-nvidia"}),
+        ("trainer-for-tests", {"TORCH_BUILD": "cpu"}, CPU),
         ("trainer-cuda12", MIRRORS, CPU | MIRRORS | {"TORCH_BUILD": "cuda12"}),
     ],
 )
@@ -81,6 +83,14 @@ def test_the_script_chooses_where_a_trainer_gets_pytorch_and_weights(name, varia
     assert dict(re.findall(r"--build-arg (\w+)=(\S*)", command)) == {"BASE_IMAGE": "base"} | expected
     assert re.search(r"--target (\S+)", command)[1] in STAGES
     assert expected.keys() <= set(re.findall(r"^ARG (\w+)", (ROOT / "node_image/Dockerfile").read_text(), re.MULTILINE))
+
+
+def test_the_trainer_without_nvidias_libraries_never_takes_the_place_of_the_complete_one(build, tmp_path):
+    commands, _ = build("--for-tests")
+
+    assert "--tag localhost/fedward-trainer:" not in commands
+    archives = {path.stem for path in tmp_path.glob("fedward/images/*.tar")}
+    assert archives == STAGES.keys() - {"trainer"} | {"trainer-for-tests"}
 
 
 def test_a_failed_pull_stops_the_build_with_its_cause_unless_a_base_was_made(build):

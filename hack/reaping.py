@@ -1,0 +1,30 @@
+"""End the process groups that this process has started once it has ended itself, even if it was killed."""
+
+import functools
+import subprocess
+import sys
+
+from fedward_cli.local import reaper
+
+
+@functools.cache
+def _reaper() -> subprocess.Popen[bytes]:
+    # In a session of its own, it survives a signal to this process's group.
+    return subprocess.Popen(
+        [sys.executable, "-I", "-S", reaper.__file__],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        bufsize=0,
+        start_new_session=True,
+    )
+
+
+def register(group: int) -> None:
+    """End a process group with this process."""
+    _reaper().stdin.write(f"+{group}\n".encode())
+
+
+def unregister(group: int) -> None:
+    """Leave a process group alone, because it has ended or is meant to keep running."""
+    _reaper().stdin.write(f"-{group}\n".encode())
