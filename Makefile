@@ -1,7 +1,5 @@
 # Everything runs in .venv, which `make setup` fills from the locked, hashed requirements.
 SLOWEST ?= 0
-# List the tests of the first stage that take more CPU seconds than this; 0 lists none.
-CPU_OVER ?= 0
 # tests/conftest.py counts them from cores and memory.
 WORKERS ?= auto
 COMPILE ?= --compile-bytecode
@@ -16,15 +14,11 @@ PYTEST := OMP_NUM_THREADS=1 $(BIN)/pytest -q --slowest=$(SLOWEST)
 # Each file stays in one worker, which shares its runs. In the order of their names, the short files come last.
 BY_FILE := --dist loadfile --no-loadscope-reorder
 NO_CLUSTERS := --ignore=tests/cluster --ignore=tests/e2e
-# The two stages of the tests that need no Kubernetes. pyproject.toml explains the markers.
-REGULAR := not extended and not thorough
-FIRST_STAGE := (smoke or not process and not heavy) and $(REGULAR)
-SECOND_STAGE := (process or heavy) and not smoke and $(REGULAR)
+# tests/stages.py selects the tests of a stage, and has its budget.
+stage = --stage=$(1) --budget $(NO_CLUSTERS)
 QUICK := tests/unit/autoconfig tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
-# Collecting all tests imports torch and much else, in each worker.
-marked = $$(grep -rlE --include='test_*.py' 'mark\.($(1))' tests | LC_ALL=C sort)
 # Show a check's output only if it fails. The option --quiet of mkdocs would also turn off --strict.
 quietly = output=$$({ $(1); } 2>&1) && echo "$@: passed" || { printf '%s\n' "$$output"; exit 1; }
 # Tests start thousands of interpreters, and each would compile Fedward again.
@@ -33,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export MYPY_CACHE_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/mypy
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process test-all cluster cluster-all extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
+.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process times test-all release-suites cluster-thorough extended-thorough e2e-thorough test-images cluster cluster-all extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -64,7 +58,7 @@ demo: $(DEMO_READY) ## four simulated hospitals train one model on synthetic MRI
 	  $(foreach site,north south east west,--site $(site)=data/synthetic-mri/$(site))
 
 check: lint imports ## a first answer: style, imports, and the unit tests of protocol, operator and aggregator
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and $(FIRST_STAGE)' $(QUICK)
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch' --stage=test $(QUICK)
 
 # One session collects and imports once. mypy and mkdocs use one core each, and run beside it.
 test: lint imports ## every static check, the quick tests, and a small federation of each task; needs no Kubernetes
@@ -72,7 +66,13 @@ test: lint imports ## every static check, the quick tests, and a small federatio
 	@[ ! -s $(SKIPPED) ] || echo "$(SKIPPED) lists what the skipped tests need."
 	@echo "Passed. \`make process\` runs the second stage, and \`make test-all\` runs everything."
 test-all:       ## everything, as before a release; takes hours (Debian, as root)
-	@$(MAKE) --no-print-directory -j 1 nodes kube demo test process extended-all cluster-all e2e-all upgrade installs
+	@$(MAKE) --no-print-directory -j 1 nodes kube demo test process cluster extended e2e release-suites
+release-suites: setup ## all that .ci/run leaves out, in two lanes, with each suite's time (root; after `make kube nodes`)
+	@scripts/release_suites.sh
+times: setup    ## record what each test file costs, in tests/times.csv (after `make kube nodes`)
+	@rm -rf $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/releases/written
+	@FEDWARD_TEST_STRICT=1 $(MAKE) --no-print-directory -j 1 first-stage process extended
+	@$(BIN)/python -m tests.stages
 
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports compatibility docs
@@ -85,21 +85,25 @@ imports: setup
 compatibility: setup ## compare the Python packages with the last release
 	@$(BIN)/python -m hack.compatibility
 first-stage: setup
-	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief --skipped=$(SKIPPED) --cpu-over=$(CPU_OVER) -m '$(FIRST_STAGE)' $(NO_CLUSTERS)
-process: setup  ## the second stage: the other tests with real processes, and the heavy unit tests
-	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief -rfEs -m '$(SECOND_STAGE)' $(call marked,process|heavy)
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief --skipped=$(SKIPPED) $(call stage,test)
+process: setup  ## the second stage: the other tests with real processes, and the slow unit tests
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief -rfEs $(call stage,process)
 unit-and-process: first-stage process
 unit: setup
-	@$(PYTEST) -n $(WORKERS) $(BY_FILE) -rfEs -m 'not process and $(REGULAR)' $(NO_CLUSTERS)
+	@$(PYTEST) -n $(WORKERS) $(BY_FILE) -rfEs -m 'not process and not extended and not thorough' $(NO_CLUSTERS)
 # These tests often wait for timers, so a third worker keeps both cores busy.
 cluster: setup  ## operators, charts and commands against a real API server (after `make kube`)
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and not thorough' tests/cluster
 cluster-all: setup ## the same, outages, rare failures, and the administrators' procedures
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m cluster tests/cluster
+cluster-thorough: setup
+	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and thorough' tests/cluster
 extended: setup ## the first tutorial, the slow guards against leaks, and runs of the oldest and the newest release
-	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended and not thorough' $(call marked,extended)
+	@$(PYTEST) -n $(WORKERS) -rfEs $(call stage,extended)
 extended-all: setup ## the same, all tutorials and examples, further trainings, simulations, and the releases in between
 	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended or thorough' $(NO_CLUSTERS)
+extended-thorough: setup
+	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(NO_CLUSTERS)
 kueue: setup    ## test trainers behind the Kueue in FEDWARD_TEST_KUEUE (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
@@ -120,9 +124,11 @@ nodes:          ## install what real nodes and images take (Debian, as root)
 	@scripts/images.sh --base || echo "There is no base image; set BASE_IMAGE to build the images."
 e2e: setup      ## two real clusters of containers, three hospitals, the charts, one trained model (root; after `make kube nodes`)
 	@$(PYTEST) -rfEs -m 'e2e and not thorough' tests/e2e
-e2e-all: setup  ## the same, custom programs, everything that can go wrong, and the cluster tutorial
-	@$(PYTEST) -rfEs -m e2e tests/e2e
+e2e-all: setup  ## the same, Prometheus 3, custom programs, everything that can go wrong, and the cluster tutorial
+	@FEDWARD_TEST_PROMETHEUS=3 $(PYTEST) -rfEs -m e2e tests/e2e
 	@$(MAKE) --no-print-directory tutorial
+e2e-thorough: setup
+	@FEDWARD_TEST_PROMETHEUS=3 $(PYTEST) -rfEs -m 'e2e and (thorough or prometheus)' tests/e2e
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
 tutorial: setup ## run the commands of the cluster tutorial and those that build images, with a registry and such a cluster
@@ -167,6 +173,8 @@ monitor-demo: setup
 
 images:         ## build the container images
 	@scripts/images.sh
+test-images:
+	@scripts/images.sh --for-tests
 push:           ## build the images and push them to REGISTRY
 	@scripts/images.sh --push '$(REGISTRY)'
 deploy: $(CLI_READY) ## install a hub and two hospitals with synthetic scans from REGISTRY into kubectl's cluster; asks first

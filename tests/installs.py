@@ -75,8 +75,8 @@ def test_every_extra_is_tried():
     assert USES.keys() == extras.keys() - {"dev"}
 
 
-@pytest.mark.parametrize("source", ["wheel", "git"])
-@pytest.mark.parametrize("extra", USES)
+# The git URL builds the same wheel, so one extra proves it.
+@pytest.mark.parametrize(("extra", "source"), [*((extra, "wheel") for extra in USES), ("cli", "git")])
 def test_an_extra_works_by_itself(extra, source, sources, shell):
     shell(f"uv pip install 'fedward[{extra}] @ {sources[source]}'")
     for line in USES[extra]:

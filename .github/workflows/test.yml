@@ -27,7 +27,7 @@ jobs:
       - name: Check the types for macOS
         run: sudo .venv/bin/mypy --platform darwin
       - name: Test
-        run: sudo env "PATH=$PATH" FEDWARD_TEST_STRICT=1 make CPU_OVER=2 test process cluster-all extended-all
+        run: sudo env "PATH=$PATH" FEDWARD_TEST_STRICT=1 make test process cluster-all extended-all
 
   # The cluster tutorial, with Docker's builds and on several nodes.
   # This job has never run. Once it has passed, remove continue-on-error, so that it can hold back a release.

@@ -61,7 +61,6 @@ async def test_a_policy_that_requires_noise_leaves_a_chosen_model_nothing(site):
         assert (dict(left.metrics), left.HasField("summaries")) == ({}, False)
 
 
-@pytest.mark.heavy
 async def test_noise_limits_a_chosen_model_to_its_epsilon_however_many_images_the_patient_has(site):
     """The difference is also that of an opt-out. All limits are six standard errors wide."""
     jobs = 30
@@ -111,7 +110,6 @@ async def test_the_patient_budget_ends_averaging_over_jobs(site):
     assert await refusal_of(in_a_new_job(site, scores, epsilon=3, patient_budget=budget)) is Reason.BUDGET_SPENT
 
 
-@pytest.mark.heavy
 async def test_the_budget_ends_averaging_of_noisy_updates(make_site, make_update):
     noise = GaussianNoise(name="gaussianNoise", max_norm=1, multiplier=4)
     site = await make_site(required_filters=(noise,), budget=Budget(epsilon=3, delta=1e-5))

@@ -59,7 +59,6 @@ def can_isolate(sums, patients):
     return False
 
 
-@pytest.mark.heavy
 async def test_no_combination_of_three_columns_and_the_total_is_of_fewer_patients_than_min_cases(site):
     columns = COLUMNS | {"age": ("young", "middle", "old")}
     everything = {value: column for column, values in columns.items() for value in values}
@@ -98,7 +97,6 @@ async def test_min_cases_does_not_stop_the_difference_of_two_jobs(site):
     assert found["female"].moments.sum - found["a"].moments.sum == 0.25
 
 
-@pytest.mark.heavy
 async def test_noise_hides_the_difference_of_two_columns(site):
     """The limit is five standard errors wide."""
     differences = []

@@ -84,7 +84,6 @@ def effects(chart, *files):
     return found
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("part", "case"), CASES)
 def test_the_first_releases_own_examples_have_the_same_effect(part, case):
     tree = releases.unpacked("91788e6")
@@ -125,7 +124,6 @@ def test_a_security_setting_that_cannot_be_honoured_stops_the_upgrade(part, valu
         render(part, values=values)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("part", CHARTS)
 def test_the_notes_warn_of_deprecated_values_only(part):
     install = ("install", "fedward", CHARTS[part], "--dry-run=client", "--values", VALUES / part / "defaults.yaml")

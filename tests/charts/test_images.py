@@ -23,7 +23,6 @@ def charts(tmp_path_factory):
     return folder
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("part", "registry", "image", "ending", "is_pinned"),
     [

@@ -112,7 +112,6 @@ def test_one_public_address_cannot_keep_others_out(proxy: tuple[int, DnsServer])
         assert (closed(greedy), closed(others)) == (2, 0)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     "values",
     [

@@ -19,7 +19,7 @@ from hack.federation.helm import CHARTS, Manifest, of_kind, pod_templates, rende
 from tests.charts import jobs
 
 MISSING = "no cyclonus: run `make kube`, or put it on the PATH"
-pytestmark = [pytest.mark.charts, pytest.mark.skipif(tool("cyclonus") is None, reason=MISSING), pytest.mark.heavy]
+pytestmark = [pytest.mark.charts, pytest.mark.skipif(tool("cyclonus") is None, reason=MISSING)]
 
 Peer = dict[str, Any]
 PORTS = (22, 53, 443, 3128, 5353, 6443, 8081, 8443, 9090)

@@ -46,7 +46,6 @@ def test_an_invalid_value_is_refused_by_name(part: str, values: dict[str, Any], 
     assert message in str(refused.value)
 
 
-@pytest.mark.heavy
 def test_the_hub_may_have_an_ipv6_address() -> None:
     address = "[2001:db8::1]:443"
     hub = render("hub", values={"ingressProxy": {"host": "[2001:db8::1]"}})
@@ -62,7 +61,6 @@ def test_without_a_cluster_the_operator_is_limited_only_by_the_values(listed: li
     assert not of_kind(manifests, "Namespace")
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("part", CHARTS)
 def test_a_chart_passes_helm_lint(part: str) -> None:
     for case in cases(part):

@@ -176,6 +176,7 @@ def test_every_component_exports_metrics(trained):
         assert 'fedward_operator_reconciles_total{kind="SiteJob"' in scrape(site.cluster, operator)
 
 
+@pytest.mark.prometheus
 def test_prometheus_discovers_every_component_by_its_annotations(trained, prometheus):
     found = prometheus.query("max_over_time(up[1m])", prometheus.moment)
     up = {each["metric"]["fedward_io_component"]: each["value"][1] for each in found}
@@ -198,6 +199,7 @@ NO_DATA = {
 ONLY_WHILE_IT_TRAINS = {"Throughput", "Training loss", "Waiting for data"}
 
 
+@pytest.mark.prometheus
 @pytest.mark.parametrize("dashboard", NO_DATA)
 def test_every_panel_of_a_dashboard_shows_data(trained, prometheus, dashboard):
     variables = {"job_namespace": RESEARCH, "job_name": JOB, "site": "west" if dashboard == "site" else ".*"}

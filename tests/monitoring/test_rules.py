@@ -13,7 +13,6 @@ from tests.monitoring.prometheus import CHARTS
 DOCS = CHARTS.parent / "docs/reference"
 
 
-@pytest.mark.heavy
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="no promtool: scripts/prepare_monitoring.sh")
 @pytest.mark.parametrize("side", ["hub", "site", "hourly", "hourly_site"])
 def test_alerts_fire_when_they_should(side: str) -> None:

@@ -29,15 +29,25 @@ PAGE = ROOT / "docs/how-to/training-programs.md"
 pytestmark = [pytest.mark.process, pytest.mark.torch]
 
 
-def run(command: str, folder: Path, *more: str) -> str:
-    """Run a documented command in a folder that has the examples."""
-    if not (folder / "examples").exists():
-        shutil.copytree(ROOT / "examples", folder / "examples")
-    programs = {"python": [sys.executable], "fedward": [sys.executable, "-m", "fedward_cli.main"]}
-    first, *arguments = shlex.split(command)
-    done = subprocess.run(
-        [*programs[first], *arguments, *more], cwd=folder, capture_output=True, text=True, check=False
-    )
+@pytest.fixture
+def run(tmp_path, monkeypatch, share):
+    """Return a function that runs a documented command in a folder that has the examples."""
+    shutil.copytree(ROOT / "examples", tmp_path / "examples")
+    monkeypatch.chdir(tmp_path)
+    share(["torch", "torch._dynamo"])
+    share(["monai", "torch", "torch._dynamo"])
+
+    def run(command: str, *more: str) -> str:
+        program, *arguments = shlex.split(command)
+        if program == "fedward":
+            return fedward(*arguments, *more)
+        return run_python(*arguments, *more)
+
+    return run
+
+
+def run_python(*arguments: str) -> str:
+    done = subprocess.run([sys.executable, *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -57,11 +67,11 @@ def header_commands(example: str) -> list[str]:
     ],
 )
 @pytest.mark.thorough
-def test_the_commands_in_an_examples_header_work(tmp_path, example, metric):
+def test_the_commands_in_an_examples_header_work(run, tmp_path, example, metric):
     *prepare, federate = header_commands(example)
     for command in prepare:
-        run(command, tmp_path)
-    run(federate, tmp_path, "--out=out", "--set=rounds.count=1")
+        run(command)
+    run(federate, "--out=out", "--set=rounds.count=1")
     check_completed(tmp_path / "out", metric)
 
 
@@ -84,21 +94,22 @@ def write_site(root: Path, scans: str, masks: str, labels: dict[str, int], seed:
 
 
 @pytest.mark.thorough
-def test_an_own_network_learns_at_hospitals_with_other_layouts_and_label_numbers(tmp_path):
+def test_an_own_network_learns_at_hospitals_with_other_layouts_and_label_numbers(run, tmp_path):
     write_site(tmp_path / "data/north", "images/{}.png", "masks/{}.png", {"liver": 1, "spleen": 2}, 0)
     write_site(tmp_path / "data/south", "imagesTr/{}_0000.png", "labelsTr/{}.png", {"liver": 6, "spleen": 1}, 1)
     (federate,) = header_commands("own_network/train.py")
-    run(federate, tmp_path, "--out=out")
+    run(federate, "--out=out")
     scores = [site.metrics["dice"] for site in read_result(tmp_path / "out").sites]
     assert [dice.sum / dice.count > 0.9 for dice in scores] == [True, True]
-    assert "own-network" in run("fedward audit patient P105 --from out --only north", tmp_path)
+    assert "own-network" in run("fedward audit patient P105 --from out --only north")
 
 
 @pytest.mark.thorough
-def test_scaffold_finds_the_optimum_that_fedavg_misses(tmp_path):
+def test_scaffold_finds_the_optimum_that_fedavg_misses(run, own_servers, tmp_path):
     prepare, federate = header_commands("scaffold/train.py")
-    run(prepare, tmp_path)
-    run(federate, tmp_path, "--out=out")
+    run(prepare)
+    # One example starts as a user's does: in a new interpreter, with fork servers of its own.
+    run_python("-m", "fedward_cli.main", *shlex.split(federate)[1:], "--out=out")
     model = read_tensors(tmp_path / "out/model.safetensors")
     # Ten steps take a site this share of the way to its own optimum.
     north, south = 1 - 0.9**10, 1 - 0.6**10
@@ -128,7 +139,7 @@ def write_organs(root: Path, diagnoses: list[str], seed: int) -> None:
 
 
 @pytest.mark.thorough
-def test_measurements_of_a_segmentation_classify_volumes_at_hospitals_that_lack_classes(tmp_path, monkeypatch):
+def test_measurements_of_a_segmentation_classify_volumes_at_hospitals_that_lack_classes(run, tmp_path):
     write_organs(tmp_path / "data/north", ["normal", "large"] * 3, 0)
     write_organs(tmp_path / "data/south", ["normal", "shrinking"] * 3, 1)
     write_organs(tmp_path / "data/west", ["normal", "large", "shrinking"] * 2, 2)
@@ -138,11 +149,10 @@ def test_measurements_of_a_segmentation_classify_volumes_at_hospitals_that_lack_
         "--set=training.localSteps=10",
         "--set=training.predictionChecks=false",
     ]
-    run(segment, tmp_path, "--rounds=3", *small)
-    monkeypatch.chdir(tmp_path)
+    run(segment, "--rounds=3", *small)
     for command in measure:
-        fedward(*shlex.split(command)[1:])
-    run(classify.partition(" -- ")[0], tmp_path, "--rounds=40", "--", "--regions=organ", "--scans=2")
+        run(command)
+    run(classify.partition(" -- ")[0], "--rounds=40", "--", "--regions=organ", "--scans=2")
     scores = read_result(tmp_path / "runs/diagnosis").scores
     (accuracy,) = [each for each in scores if (each.split, each.site, each.metric) == ("external", "", "accuracy")]
     assert (accuracy.value, accuracy.patients) == (1, 6)
@@ -155,13 +165,13 @@ def check_completed(out: Path, metric: str) -> None:
 
 
 @pytest.mark.thorough
-def test_the_nnunet_example_ends_with_a_model_that_nnunet_predicts_with(tmp_path):
+def test_the_nnunet_example_ends_with_a_model_that_nnunet_predicts_with(run, tmp_path):
     *prepare, federate, export, predict = header_commands("nnunet/train.py")
     for command in prepare:
-        run(command, tmp_path)
-    run(federate, tmp_path, "--set=rounds.count=1", "--set=training.localSteps=2", "--set=sites.names=[north]")
+        run(command)
+    run(federate, "--set=rounds.count=1", "--set=training.localSteps=2", "--set=sites.names=[north]")
     check_completed(tmp_path / "out/nnunet", "dice")
-    run(export, tmp_path)
+    run(export)
     scan = min((tmp_path / "data/volumes/south/imagesTr").iterdir())
     (tmp_path / "scans").mkdir()
     shutil.copyfile(scan, tmp_path / "scans/case_0000.nii.gz")
@@ -186,18 +196,18 @@ def without_documented_changes(script: str) -> str:
 
 
 @pytest.mark.thorough
-def test_the_documented_changes_turn_a_standalone_script_into_the_example(tmp_path):
+def test_the_documented_changes_turn_a_standalone_script_into_the_example(run, tmp_path):
     script = (ROOT / "examples/classification/train.py").read_text()
     (tmp_path / "train.py").write_text(without_documented_changes(script))
-    run("python examples/made_up_data.py slices data", tmp_path)
-    assert "epoch 10: accuracy" in run("python train.py data/north", tmp_path)
+    run("python examples/made_up_data.py slices data")
+    assert "epoch 10: accuracy" in run("python train.py data/north")
 
 
 @pytest.mark.thorough
-def test_the_private_example_reports_its_epsilon(tmp_path):
+def test_the_private_example_reports_its_epsilon(run, tmp_path):
     prepare, federate = header_commands("classification/private.py")
-    run(prepare, tmp_path)
-    run(federate, tmp_path, "--rounds=2", "--out=out")
+    run(prepare)
+    run(federate, "--rounds=2", "--out=out")
     records = [json.loads(line) for file in (tmp_path / "out/audit/north").iterdir() for line in file.open()]
     first, second = (record["facts"] for record in records if record["event"] == "update")
     batches = math.ceil(first["samples"] / 4)

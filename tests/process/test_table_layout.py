@@ -8,7 +8,6 @@ from tests import releases
 from tests.process.in_process import fedward
 from tests.unit.cli.scans import write_site
 
-from fedward_protocol.scores.clinical import CLINICAL
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
 
@@ -54,9 +53,6 @@ def test_new_rows_and_columns_come_last(kept, tmp_path):
         assert list(read_table(today / table)[0])[: len(columns)] == columns, table
 
     expected = keys(read_table(released / "tables/scores.csv"))
-    if version == "0.9.0":
-        # That release had put its new rows among those of 0.8.
-        expected.sort(key=lambda key: key[0] in CLINICAL)
     rows = keys(read_table(today / "tables/scores.csv"))
     assert rows[0] == ("dice", "test", "", "", "mean")
     assert rows[: len(expected)] == expected

@@ -82,7 +82,6 @@ STUDIES = list(studies())
 SVT = Study("thick slices", (30, 20, 10), settings={"privacy.filters": [{"name": "svt"}]})
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("study", [*STUDIES, SVT])
 def test_a_field_with_the_plans_own_value_changes_nothing(study):
     for choice in study.configuration[1]:

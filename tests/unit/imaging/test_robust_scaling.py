@@ -64,7 +64,6 @@ def test_only_a_plan_that_asks_for_it_removes_padding(padding, is_robust):
 
 
 @pytest.mark.torch
-@pytest.mark.heavy
 @pytest.mark.parametrize("shape", [(70, 61, 40), (70, 61, 1)])
 def test_the_bundle_scales_a_damaged_scan_alike(shape, tmp_path, monkeypatch):
     import json

@@ -209,7 +209,6 @@ def opened(site, address):
     return (page.parent / redirect[1] / "index.html").resolve() if redirect else page
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_site_keeps_a_releases_pages_and_the_anchors_of_its_messages(site, release):
     tree = releases.unpacked(release)
@@ -225,7 +224,6 @@ def test_the_site_keeps_a_releases_pages_and_the_anchors_of_its_messages(site, r
     assert lost == set()
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("address", "page"),
     [

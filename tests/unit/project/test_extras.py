@@ -15,8 +15,6 @@ from tests.unit.cli import runs
 from tests.unit.cli.scans import write_site
 from tests.unit.project.locks import locked
 
-pytestmark = pytest.mark.heavy
-
 distributions = functools.cache(importlib.metadata.packages_distributions)
 
 

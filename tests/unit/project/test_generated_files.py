@@ -15,7 +15,6 @@ RESERVED = {"job", "namespace", "pod", "container", "instance", "endpoint", "ser
 PERSONAL = {"patient", "case", "file", "path", "subject", "study", "series", "user"}
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("target", "folder"),
     [

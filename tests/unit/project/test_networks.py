@@ -75,7 +75,6 @@ def mentions(node, names):
         yield from mentions(child, names)
 
 
-@pytest.mark.heavy
 def test_only_the_table_and_a_networks_own_modules_name_it():
     paths = sorted(ROOT.glob("[!.]*/fedward*/**/*.py"))
     found = []

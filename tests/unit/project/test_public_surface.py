@@ -216,7 +216,6 @@ def accepts(signature, released):
     return all(name == value for name, value in bound.arguments.items() if isinstance(value, str))
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 @pytest.mark.filterwarnings("ignore:.* has moved; import:DeprecationWarning")
 @pytest.mark.parametrize("release", [VERSIONS["0.1.0"], VERSIONS["0.2.0"]])
@@ -302,7 +301,6 @@ def test_a_moved_module_is_the_same_object_and_warns_where_it_is_imported(statem
     assert f"<string>:1: DeprecationWarning: {released} has moved; import {current}\n" in ran.stderr
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("package", "module", "name"),
     [

@@ -30,7 +30,6 @@ ANSWERS = {
 }
 
 
-@pytest.mark.heavy
 @pytest.mark.skipif(not shutil.which("node"), reason="the manual's search takes Node.js")
 def test_a_question_finds_its_page_despite_stop_words_and_punctuation(tmp_path):
     (tmp_path / "docs").mkdir()

@@ -42,8 +42,6 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire.federation_pb2 import SingleCases
 
-pytestmark = pytest.mark.heavy
-
 CA = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"
 ENCODINGS = ("fp32", "sparse", "fp16", "bf16", "int8")
 TOKEN_FIELDS = {

@@ -89,7 +89,6 @@ def questions(node, tasks):
         yield from questions(child, tasks)
 
 
-@pytest.mark.heavy
 def test_only_the_tables_and_a_tasks_own_modules_ask_for_it():
     files = list(sources("*.py"))
     found = [
@@ -157,7 +156,6 @@ def with_readers(names):
     return names
 
 
-@pytest.mark.heavy
 def test_the_aggregator_never_reads_the_task_and_reads_the_targets_only_for_thresholds():
     paths = ROOT.glob("server_image/fedward_server/**/*.py")
     used = {name for path in paths for name in used_names(ast.parse(path.read_text()))}

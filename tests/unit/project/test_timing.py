@@ -37,11 +37,9 @@ def test_the_cpu_time_of_a_child_counts_once_for_the_test_that_caused_it(tmp_pat
     environment = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(ROOT)}
     command = [sys.executable, "-m", "pytest", "-p", "tests.timing", "--slowest=3", "-o", "markers=process"]
 
-    printed = subprocess.check_output([*command, "--cpu-over=0.4"], cwd=tmp_path, env=environment, text=True)
+    printed = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
 
-    slowest, over_limit = printed.split("tests of over 0.4 CPU seconds: 2")
-    assert over_limit.count("_child") == 2
-    rows = [line.split() for line in slowest.splitlines() if "test_three.py::" in line]
+    rows = [line.split() for line in printed.splitlines() if "test_three.py::" in line]
     has_computed = {name.partition("::")[2]: float(cpu) >= 0.4 for _, cpu, name in rows}
     assert has_computed == {
         "test_with_a_running_child": True,

@@ -14,7 +14,6 @@ from tests import tutorials
 ROOT = Path(__file__).resolve().parents[3]
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_the_readmes_pip_command_installs_all_that_a_plan_takes(tmp_path):
     (line,) = [each for each in tutorials.commands("../README.md") if each.startswith("pip ")]

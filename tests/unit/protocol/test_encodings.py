@@ -17,7 +17,6 @@ from fedward_protocol.reasons import Reason, RefusedError
 same_folder = settings(max_examples=60, suppress_health_check=SHARED_FIXTURES)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("encoding", ["fp32", "sparse", "fp16", "bf16", "int8"])
 @given(
     size=st.sampled_from([0, 1, 7, 257, 65_535, 65_536, 65_537, 140_001]),

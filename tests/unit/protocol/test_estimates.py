@@ -126,7 +126,6 @@ def test_the_paired_auc_covers_the_true_difference(random):
     assert 0.93 <= coverage(intervals, ndtr(0.5**0.5) - ndtr(0.5)) <= 0.985
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("scale", "min_cases", "largest"),
     [(1, 1, 0.001), (1, 5, 0.01), (1, 10, 0.02), (30, 1, 0.001), (30, 5, 0.02), (30, 10, 0.03)],

@@ -112,7 +112,6 @@ def test_packed_updates(tmp_path, encoding):
     check_updates(as_files(mutants((tmp_path / "packed").read_bytes()), tmp_path), model, encoding)
 
 
-@pytest.mark.heavy
 def test_updates_of_earlier_releases(tmp_path):
     _, _, model = pack(tmp_path, TENSORS)
     program = FIRST_RELEASE.replace("1000, 9000", "0, 1")
@@ -122,7 +121,6 @@ def test_updates_of_earlier_releases(tmp_path):
         check_updates(as_files(safetensors_mutants((tmp_path / encoding).read_bytes()), tmp_path), model, encoding)
 
 
-@pytest.mark.heavy
 def test_models_are_read_as_the_safetensors_package_reads_them(tmp_path):
     pack(tmp_path, TENSORS)
     for path in as_files(safetensors_mutants((tmp_path / "plain").read_bytes()), tmp_path):

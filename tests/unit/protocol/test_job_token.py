@@ -69,7 +69,6 @@ def test_a_modified_token_is_refused(before, after):
     assert refusal(envelope.replace(before, after).encode(), site=after) is Reason.JOB_TOKEN_FORGED
 
 
-@pytest.mark.heavy
 @given(st.integers(0, 2000), st.integers(1, 255))
 @settings(max_examples=200)
 def test_a_modified_byte_never_changes_the_token(place, flip):

@@ -29,7 +29,6 @@ def covers(score, truth):
     return score is None or score.estimate.low <= truth <= score.estimate.high
 
 
-@pytest.mark.heavy
 @given(st.lists(st.tuples(st.floats(), st.sampled_from([0, 1, 7, math.nan])), min_size=1, max_size=20))
 def test_no_scores_of_a_patient_add_more_than_a_length_of_one(cases):
     scores, labels = np.array(cases, float).T

@@ -17,7 +17,6 @@ from fedward_server.models import REFUSED
 COMMAND = (sys.executable, "-m", "fedward_server.export")
 
 
-@pytest.mark.heavy
 def test_a_volume_without_a_journal_is_an_error_and_stays_unchanged(tmp_path):
     (tmp_path / "plan.json").write_bytes(PLAN.canonical())
 

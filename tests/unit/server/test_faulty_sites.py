@@ -84,7 +84,6 @@ async def test_bytes_beyond_the_announced_length_are_refused(bench, sites, tmp_p
     assert (await deliver(sites[1], train, data)).WhichOneof("body") == "receipt"
 
 
-@pytest.mark.heavy
 async def test_a_message_too_large_ends_only_its_call(bench, sites, tmp_path):
     train, data = await sites[1].receive("train"), update(tmp_path)
     async with bench.channel(NORTH, options=(("grpc.max_send_message_length", -1),)) as channel:

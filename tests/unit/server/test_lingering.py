@@ -12,7 +12,6 @@ from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server.lingering import LINGER_S, wait_for_sites
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("comes_back", [True, False])
 async def test_a_site_has_a_minute_to_resume_its_transfer(tmp_path, comes_back):
     write_tensors(tmp_path / "initial.safetensors", {"w": np.zeros(12_000_000, "f4")})  # more than buffers hold

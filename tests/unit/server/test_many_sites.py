@@ -13,7 +13,6 @@ from fedward_server.messages import job_status
 from fedward_server.slots import Slots
 
 
-@pytest.mark.heavy
 def test_status_and_scrape_stay_within_the_limits_of_grpc_and_prometheus_and_keep_the_score():
     names = [f"dice_{number:03}".ljust(64, "x") for number in range(540)]
     job = SimulatedJob(tuple(f"site-{number:03}" for number in range(100)))

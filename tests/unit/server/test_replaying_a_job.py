@@ -25,7 +25,6 @@ passing = st.tuples(st.just("pass"), st.floats(0.1, 60))
 steps = st.lists(st.one_of(of_a_site, of_a_site, of_a_site, of_a_site, of_the_job, passing), max_size=80)
 
 
-@pytest.mark.heavy
 @given(steps, plans)
 def test_replaying_any_prefix_and_continuing_gives_the_same_state(actions, plan):
     run = run_of(actions, plan)
@@ -37,7 +36,6 @@ def test_replaying_any_prefix_and_continuing_gives_the_same_state(actions, plan)
         assert state == run.state
 
 
-@pytest.mark.heavy
 @given(steps)
 def test_rounds_close_once_with_a_quorum_and_one_update_per_site(actions):
     run = run_of(actions)
@@ -77,7 +75,6 @@ def test_a_job_completes_only_after_its_last_round_and_every_site_receives_the_o
         assert instruction_for(run.state, name).abort.reason == Reason.SITE_REVOKED
 
 
-@pytest.mark.heavy
 @given(steps, plans)
 def test_a_job_with_responding_sites_always_completes(actions, plan):
     run = run_of([(step, what) for step, what in actions if step not in ("fail", "spend", "dismiss")], plan)

@@ -129,7 +129,6 @@ async def test_a_round_completes_without_a_site_that_is_lost_after_the_masks_are
         assert np.allclose(read_tensors(tmp_path / "next")["b"], 1 + weighted, atol=1e-5)
 
 
-@pytest.mark.heavy
 async def test_an_update_that_comes_after_the_round_has_closed_is_refused(tmp_path, initial):
     bench = Bench(tmp_path, ManualClock(), sites=SITES, rounds=ROUNDS, aggregation=FedAvg(secure=True))
     async with bench.running(), AsyncExitStack() as stack:

@@ -14,7 +14,6 @@ DATA = bytes(range(256)) * 40
 DIGEST = hashlib.sha256(DATA).digest()
 
 
-@pytest.mark.heavy
 @given(cuts=st.lists(st.integers(0, len(DATA)), max_size=8), restarts=st.sets(st.integers(0, 8)))
 def test_an_update_in_any_chunks_and_with_any_restarts_is_complete(tmp_path_factory, cuts, restarts):
     root = tmp_path_factory.mktemp("uploads")

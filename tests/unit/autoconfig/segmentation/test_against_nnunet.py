@@ -47,7 +47,6 @@ def plan_with_nnunet(folder, spacings, extents, channels, labels, nonzero):
     return planner.get_plans_for_configuration(spacing, shape, "", shape.prod() * len(shapes), {})
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("kind", DATA)
 def test_the_plan_is_close_to_that_of_nnunet(kind, tmp_path, monkeypatch):
     import torch

@@ -11,7 +11,7 @@ from tests.unit.autoconfig.factories import plan_for, site
 
 from fedward_protocol.networks.table import NETWORKS, network_names
 
-pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+pytestmark = pytest.mark.torch
 
 
 def forward_flops(plan):

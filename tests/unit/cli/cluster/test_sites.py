@@ -34,7 +34,6 @@ def test_the_doctor_asks_for_a_namespace_only_if_none_is_given(namespace):
     assert ("with -n" in str(raised.value)) == (namespace is None)
 
 
-@pytest.mark.heavy
 @given(st.from_regex(r"[a-z0-9]([-a-z0-9]{0,38}[a-z0-9])?", fullmatch=True))
 def test_a_sites_rights_have_valid_names_and_bind_each_account_to_its_own(name):
     documents = rights(name)

@@ -61,7 +61,6 @@ def test_a_plan_is_printed_as_yaml(documents, monkeypatch, capsys):
     assert "a local run ignores spec.suspend" in output.err
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_settings_without_effect_on_a_bundle_are_noted_and_left_out_of_its_plan(tmp_path, monkeypatch, capsys):
     settings = ("--site", f"north={tmp_path}", "--set", "training.optimizer.lr=0.5", "--set", "training.localSteps=7")

@@ -97,7 +97,6 @@ def test_with_a_card_for_each_site_the_largest_site_decides_the_duration(install
     assert "120,000 training steps, which take 5 hours" in lines[0]  # north takes 90,000 of 0.2 s
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(install_cards, tmp_path):
     install_cards([GIB])
@@ -122,7 +121,6 @@ def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(
         configure("model.auto.effort=full")
 
 
-@pytest.mark.heavy
 def test_a_saved_job_does_not_depend_on_this_machines_card(install_cards, command, tmp_path):
     sites.site(tmp_path / "north")
 

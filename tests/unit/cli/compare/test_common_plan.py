@@ -17,8 +17,6 @@ from fedward_cli.local.compare.variants import choose_variants, parse_variants
 from fedward_cli.local.request import Request
 from fedward_cli.report.paired.scores import Trained
 
-pytestmark = pytest.mark.heavy
-
 OTHER_RULES = (
     "training.optimizer.lr=0.00123",
     "training.localSteps=7",

@@ -107,7 +107,6 @@ def test_simulated_sites_are_not_used_again_once_a_patient_has_opted_out(tmp_pat
     assert "have changed since it was copied" in fedward(*command, code=2)
 
 
-@pytest.mark.heavy
 def test_a_comparison_ends_when_a_patient_opts_out_meanwhile(tmp_path):
     write_site(tmp_path / "all", [f"patient-{name}" for name in "abcdefghijkl"])
     (tmp_path / "elsewhere").mkdir()
@@ -127,7 +126,6 @@ def test_a_comparison_ends_when_a_patient_opts_out_meanwhile(tmp_path):
     assert "have changed since it was copied" in fedward("run", f"--site=all={pool}", f"--out={tmp_path}/run", code=2)
 
 
-@pytest.mark.heavy
 def test_a_copy_of_simulated_sites_follows_the_first_data_set_too(tmp_path):
     write_site(tmp_path / "all", [f"patient-{name}" for name in "abcdefghijkl"])
     options = ("--sites=2", "--variant=Pooled:rounds.count=2")  # which stops before any training

@@ -21,8 +21,6 @@ from fedward_node.gateway.storage.cohorts import CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.datasets.pools import case_key, read_pool
 
-pytestmark = pytest.mark.heavy
-
 
 def plans_alone(root):
     job = Request(root / "sites", (), test_fraction=0.2).job()

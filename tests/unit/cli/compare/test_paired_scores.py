@@ -84,7 +84,6 @@ def by_patient(values, patients):
 
 
 @pytest.mark.torch
-@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize(
     ("regions", "of_version_0_7"), [("a", ()), ("abc", ()), ("a", ("shy", "eager")), ("abc", ("shy",))]
@@ -127,7 +126,6 @@ def test_rows_and_differences_are_those_of_monai_with_empty_masks(tmp_path, seed
 
 
 @pytest.mark.torch
-@pytest.mark.heavy
 def test_the_built_in_task_records_what_is_drawn_whatever_it_predicts(tmp_path):
     from fedward_imaging.segmentation.cases import load_cases
     from fedward_imaging.segmentation.validation import score_cases
@@ -311,7 +309,6 @@ def test_a_wrong_difference_that_version_0_7_has_stored_is_corrected(tmp_path):
     assert (wrong.difference, wrong.low, wrong.high) == (pytest.approx(-0.31), None, None)
 
 
-@pytest.mark.heavy
 @pytest.mark.filterwarnings("error::UserWarning")
 def test_the_figures_have_every_title_and_interval(tmp_path):
     from fedward_cli.local.compare import figures

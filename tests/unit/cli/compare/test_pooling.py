@@ -105,7 +105,6 @@ def picture_sites(tmp_path):
     return {"grey": grey, "colour": colour}
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("fixture", "data"), [("sites", SEGMENTATION), ("picture_sites", CLASSIFICATION)])
 def test_a_pool_has_the_cases_patients_splits_and_voxels_of_its_sites(request, tmp_path, fixture, data):
     sites, plan = request.getfixturevalue(fixture), plan_with(data)
@@ -121,7 +120,6 @@ def test_a_pool_has_the_cases_patients_splits_and_voxels_of_its_sites(request, t
     }
 
 
-@pytest.mark.heavy
 def test_a_pool_of_test_cases_serves_only_as_an_external_site(sites, tmp_path):
     plan, pool = plan_with(SEGMENTATION), tmp_path / "pool"
     tested = {name: case for name, case in one_by_one(sites, plan).items() if case[0] == "test"}
@@ -146,7 +144,6 @@ def test_a_test_patient_without_a_finding_is_scored_although_all_masks_of_the_po
     assert list(cases_in(tmp_path / "pool", plan_with(data, is_external=True))) == ["north/case0"]
 
 
-@pytest.mark.heavy
 def test_the_statistics_of_a_pool_cover_every_site(sites, tmp_path):
     plan = plan_with(SEGMENTATION)
     members = write_pool(tmp_path / "pool", sites, selection_of(plan), SPLITS).values()
@@ -176,7 +173,6 @@ def test_a_pool_of_pictures_is_grey_and_has_one_spelling_and_the_subgroups_of_it
     assert groups == {"sex": {f"grey/p{number}": "FM"[number // 6] for number in range(12)}}
 
 
-@pytest.mark.heavy
 def test_what_a_site_excludes_later_leaves_the_pool_and_its_cohort(sites, tmp_path, monkeypatch):
     plan, pool, cohort = plan_with(SEGMENTATION), tmp_path / "pool", CohortFolder(tmp_path / "cohort")
     write_pool(pool, sites, selection_of(plan), SPLITS)
@@ -201,7 +197,6 @@ def test_what_a_site_excludes_later_leaves_the_pool_and_its_cohort(sites, tmp_pa
         assert found.patients == {pseudonym(b"k" * 32, f"{site}/Meier3")}
 
 
-@pytest.mark.heavy
 def test_a_pool_is_one_file_without_names_that_is_written_again_only_if_it_changes(sites, tmp_path):
     selection, file = selection_of(plan_with(SEGMENTATION)), tmp_path / "pool" / POOL_FILE
     first = write_pool(file.parent, sites, selection, SPLITS)
@@ -215,7 +210,6 @@ def test_a_pool_is_one_file_without_names_that_is_written_again_only_if_it_chang
     assert first.keys() - write_pool(file.parent, sites, selection, SPLITS).keys() == {"west/Meier5_a", "west/Meier5_b"}
 
 
-@pytest.mark.heavy
 def test_a_pool_is_synthetic_only_if_all_its_sites_are(sites, tmp_path):
     write_pool(tmp_path / "pool", sites, selection_of(plan_with(SEGMENTATION)), SPLITS)
     for root in sites.values():

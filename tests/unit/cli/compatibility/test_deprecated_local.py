@@ -26,7 +26,6 @@ def out(tmp_path):
     return tmp_path
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("words", ["watch", "logs", "report", "audit verify"])
 def test_documents_are_those_of_the_first_release(words, out, command):
     arguments = [*words.split(), out, "-o", "json"]

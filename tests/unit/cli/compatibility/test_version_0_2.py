@@ -72,7 +72,6 @@ def begun(tmp_path_factory):
     return root
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("name", SETTINGS)
 def test_the_same_command_resumes_and_continues_the_stored_plan(begun, name):
     def job(rounds):

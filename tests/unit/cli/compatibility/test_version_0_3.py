@@ -24,8 +24,6 @@ from fedward_protocol.datasets.inspection import Report
 from fedward_protocol.job_token import verify
 from fedward_protocol.plan import Data
 
-pytestmark = pytest.mark.heavy
-
 VERSIONS = releases.each_since("0.3.0")
 SLICE_NETWORKS = {"0.3.0": "ResNetUNet"} | dict.fromkeys(releases.since("0.4.0"), "MobileNetUNet")
 """What each version's automatic jobs train on slices."""

@@ -160,7 +160,6 @@ LAYOUTS = [
 ]
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("declare", LAYOUTS)
 def test_a_job_on_the_copies_tests_exactly_the_declared_test_cases(tmp_path, declare):
     declare(tmp_path / "all")
@@ -172,7 +171,6 @@ def test_a_job_on_the_copies_tests_exactly_the_declared_test_cases(tmp_path, dec
     assert sorted(name for name in splits if splits[name] == "test") == TEST
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("declare", "centres", "is_external"),
     [

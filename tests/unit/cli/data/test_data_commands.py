@@ -21,7 +21,6 @@ from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.survey import survey
 
 
-@pytest.mark.heavy
 def test_problems_fail_the_check_and_warnings_only_a_strict_one(tmp_path):
     north = site(tmp_path / "north")
     south = site(tmp_path / "south", spacing=(1, 1, 5))
@@ -120,7 +119,6 @@ def files(root):
     return {path: path.read_bytes() for path in root.rglob("*") if path.is_file()}
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     "write",
     [
@@ -144,14 +142,12 @@ def test_the_parts_together_are_read_like_the_source(tmp_path, write):
     assert files(source) == before
 
 
-@pytest.mark.heavy
 def test_a_given_format_keeps_its_meaning(tmp_path):
     source = brats(tmp_path / "source", 4)
     split_dataset(source, tmp_path / "out", sites=1, layout="brats2021")
     assert contents(tmp_path / "out/north") == contents(source, "brats2021")
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("is_declared", [True, False])
 def test_patients_stay_together_and_declarations_carry_over(tmp_path, is_declared):
     names = [patient + visit for patient in "abcdefghij" for visit in "12"]
@@ -183,7 +179,6 @@ def test_declared_validation_cases_stay_held_out(tmp_path, form):
         assert sides == [("training", False), ("validation", True), ("validation", True)]
 
 
-@pytest.mark.heavy
 def test_the_test_set_depends_on_the_seed_and_not_on_the_sites(tmp_path):
     split = partial(split_dataset, site(tmp_path / "source", "abcdefghij"), test=0.4)
     five = split(tmp_path / "five", shares=[100, 1, 1, 1, 1]).parts

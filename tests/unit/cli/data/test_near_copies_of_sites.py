@@ -72,14 +72,12 @@ def test_data_split_keeps_near_copies_together_without_declaring_patients(tmp_pa
     assert not any(case.patient for case in open_dataset(parts["test"].folder, Selection()).folder.cases)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("privacy", [NOISY_SCORES, "training.differentialPrivacy.targetEpsilon=8"])
 def test_the_split_of_a_private_job_does_not_depend_on_similarity(tmp_path, privacy):
     with_copies = splits_in(job_on({"north": write_pictures(tmp_path / "twins", twins())}, privacy))
     assert with_copies == splits_in(job_on({"north": write_pictures(tmp_path / "strangers", strangers())}, privacy))
 
 
-@pytest.mark.heavy
 def test_all_trainings_beside_a_private_one_have_its_split(tmp_path):
     job = job_on({"north": write_pictures(tmp_path / "north", twins())})
     variants = [Variant("private", FEDERATED, overrides=(parse_override(NOISY_SCORES, "test"),)), *DEFAULT_VARIANTS]
@@ -89,7 +87,6 @@ def test_all_trainings_beside_a_private_one_have_its_split(tmp_path):
     assert others == [private] * 3
 
 
-@pytest.mark.heavy
 def test_later_trainings_follow_a_run_that_began_with_divided_near_copies(tmp_path):
     by_name = splits_in(job_on({"north": write_pictures(tmp_path / "strangers", strangers())}))
     job = job_on({"north": write_pictures(tmp_path / "north", twins())})
@@ -101,7 +98,6 @@ def test_later_trainings_follow_a_run_that_began_with_divided_near_copies(tmp_pa
     assert [splits_in(design.job_of(each)) for each in design.trainings(DEFAULT_VARIANTS, 1)] == [by_name] * 3
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("settings", "of_originals", "expected", "needs_action"),
     [
@@ -124,7 +120,6 @@ def test_a_run_counts_scored_near_copies_across_sites(
     assert expected in warning.message
 
 
-@pytest.mark.heavy
 def test_the_check_has_one_finding_and_shows_disagreeing_classes_first(tmp_path, two_sites):
     (two_sites["north"] / "val.txt").write_text("a5")
     (two_sites["south"] / "val.txt").write_text("c5")
@@ -137,7 +132,6 @@ def test_the_check_has_one_finding_and_shows_disagreeing_classes_first(tmp_path,
     assert section.index("north/b0") < section.index("classes disagree") < section.index("south/")
 
 
-@pytest.mark.heavy
 def test_check_and_plan_single_out_held_out_cases_with_a_copy_in_training(tmp_path, two_sites):
     (two_sites["north"] / "split.json").write_text('{"val": ["a5"], "test": ["a4"]}')
     (two_sites["south"] / "split.json").write_text('{"val": ["c5"], "test": ["b2"]}')

@@ -15,8 +15,6 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.synthetic import is_synthetic
 from fedward_protocol.plan import Data
 
-pytestmark = pytest.mark.heavy
-
 SIZE = 16
 
 

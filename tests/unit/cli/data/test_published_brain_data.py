@@ -47,7 +47,6 @@ def write_tiffs(folder, patients, slices=3):
     return folder
 
 
-@pytest.mark.heavy
 def test_the_download_becomes_the_sites_of_the_benchmarks(prepare, tmp_path, monkeypatch, capsys):
     patients = prepare.listed_patients()
     write_tiffs(tmp_path / "download/kaggle_3m", patients, slices=1)

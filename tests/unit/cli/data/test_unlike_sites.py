@@ -77,7 +77,6 @@ def test_a_skew_keeps_a_patient_with_two_classes_whole(tmp_path):
     assert [count for own in patients for count in own.values()] == [3] * 8
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("alpha", [0.1, 1, 10])
 def test_the_shares_of_a_class_vary_as_in_a_dirichlet_distribution(alpha):
     classes = [str(number % 400) for number in range(20_000)]

@@ -26,7 +26,6 @@ from tests.unit.cli.importing.exports import (
 )
 
 
-@pytest.mark.heavy
 def test_a_mixed_export_imports_without_rules_and_its_zip_gives_the_same_files(run, source, out, tmp_path):
     first = write_study(source, 1, {"Liver": LIVER, "Couch": BESIDE})
     write_study(source, 2, {"LIVER": INSIDE}, write_seg)

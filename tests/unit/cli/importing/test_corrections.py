@@ -178,7 +178,6 @@ def unreported(tmp_path, messages):
     return missing
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("faults", "write"),
     [(SERIES_FAULTS, write_rtstruct), (RTSTRUCT_FAULTS, write_rtstruct), (SEG_FAULTS, write_seg)],
@@ -270,7 +269,6 @@ def test_structures_label_their_cases_once_the_rules_name_them(run, source, out,
     assert_labels(out, {number: {"liver": LIVER, "tumour": BESIDE & (number in (1, 2))} for number in range(4)})
 
 
-@pytest.mark.heavy
 def test_a_second_channel_imports_once_it_is_exported_as_the_message_says(run, source, out, tmp_path):
     faults = {
         "select series that overlap": {"ImagePositionPatient": lambda index: [0, 0, 900 + index]},

@@ -133,7 +133,6 @@ def test_the_listed_studies_are_imported_and_an_unknown_one_is_reported(orthanc,
     assert_labels(out, EXPECTED)
 
 
-@pytest.mark.heavy
 def test_short_pages_and_passing_faults_lose_nothing(pacs, orthanc, out):
     faults = iter(["cut", 503, 429])
     pacs.fault = lambda path: next(faults, None) if orthanc.last_slice in path else None
@@ -141,7 +140,6 @@ def test_short_pages_and_passing_faults_lose_nothing(pacs, orthanc, out):
     assert_labels(out, EXPECTED)
 
 
-@pytest.mark.heavy
 def test_an_incomplete_study_waits_for_the_next_run(pacs, orthanc, out):
     pacs.fault = lambda path: 500 if orthanc.last_slice in path else None
     assert "HTTP 500" in pacs.pull(code=1)
@@ -153,7 +151,6 @@ def test_an_incomplete_study_waits_for_the_next_run(pacs, orthanc, out):
     assert len(others) == len(set(others)) == 11
 
 
-@pytest.mark.heavy
 def test_reports_are_not_downloaded(pacs, out):
     pacs.fault = lambda path: 403 if f"/instances/{REPORTS}" in path or f"{REPORTS}0" in path else None
     assert "not downloaded" in pacs.pull()
@@ -167,7 +164,6 @@ def test_an_outage_ends_the_run_early(pacs):
     assert len(pacs.paths) <= 10
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("fault", [503, "hang up"])
 def test_studies_that_always_fail_neither_block_nor_delay_the_others(pacs, out, fault):
     pacs.fault = lambda path: fault if BROKEN in path else None
@@ -177,7 +173,6 @@ def test_studies_that_always_fail_neither_block_nor_delay_the_others(pacs, out, 
     assert sum(f"{BROKEN}4" in path for path in pacs.paths) == 1
 
 
-@pytest.mark.heavy
 def test_a_request_is_repeated_with_a_token_that_was_just_renewed(pacs, out, tmp_path):
     def renew(_):
         (tmp_path / "token").write_text("renewed")
@@ -198,7 +193,6 @@ def test_a_refusal_that_would_repeat_does_not_advise_another_run(pacs, status):
     assert "run again" not in text
 
 
-@pytest.mark.heavy
 def test_a_server_that_cuts_lists_short_gives_no_partial_study(pacs, out):
     pacs.fault = lambda _: "no paging"
     assert "does not list a study in full" in pacs.pull(code=2)
@@ -207,7 +201,6 @@ def test_a_server_that_cuts_lists_short_gives_no_partial_study(pacs, out):
     assert_labels(out, EXPECTED)
 
 
-@pytest.mark.heavy
 def test_an_unknown_authority_gets_no_token_and_a_wrong_token_no_retry(pacs, out, tmp_path):
     assert "--ca-file" in pacs.pull(code=2, is_trusted=False)
     assert pacs.paths == []
@@ -221,7 +214,6 @@ def test_an_unknown_authority_gets_no_token_and_a_wrong_token_no_retry(pacs, out
     assert_labels(out, EXPECTED)
 
 
-@pytest.mark.heavy
 def test_a_pacs_imports_once_its_address_and_its_formats_are_corrected(pacs, out):
     assert "HTTP 404; check the address, which often ends in /dicom-web" in pacs.pull(code=2, path="/archive")
     assert "without a query" in pacs.pull(code=2, path="/dicom-web?user=me")
@@ -232,7 +224,6 @@ def test_a_pacs_imports_once_its_address_and_its_formats_are_corrected(pacs, out
     assert_labels(out, EXPECTED)
 
 
-@pytest.mark.heavy
 @pytest.mark.linux
 def test_wrong_options_for_a_pacs_are_explained_and_the_right_ones_import(pacs, orthanc, run, out, tmp_path):
     studies = ["--studies", orthanc.folder / "studies", "--retries=0"]
@@ -298,7 +289,6 @@ def test_a_password_travels_over_plain_http_only_if_that_is_allowed(import_over_
             assert has_arrived == bool(options)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("version", ["0.5.0", None])
 @pytest.mark.linux
 def test_only_a_data_set_of_an_earlier_release_is_continued_with_a_password_over_plain_http(
@@ -317,7 +307,6 @@ def test_only_a_data_set_of_an_earlier_release_is_continued_with_a_password_over
         assert has_arrived == ("warning: the password" in text) == bool(version)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_studies_are_read_from_a_spreadsheet(tmp_path, encoding):
     path = tmp_path / "studies.csv"

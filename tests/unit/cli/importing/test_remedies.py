@@ -156,7 +156,6 @@ def test_a_lesion_on_a_repeated_series_does_not_become_background(run, source, o
     assert np.array_equal(scans(out)[2].image[1], voxels(4))
 
 
-@pytest.mark.heavy
 def test_each_offered_rule_chooses_among_drawings(run, source, out):
     t2 = write_mr(source, 1, "t2")
     adc = write_mr(source, 2, "adc", **same_study(t2))

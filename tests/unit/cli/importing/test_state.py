@@ -96,7 +96,6 @@ def test_new_and_corrected_contours_update_their_case(run, source, out):
         assert_labels(out, {1: {"liver": mask}})
 
 
-@pytest.mark.heavy
 def test_a_killed_import_resumes_to_the_same_files(run, source, out, tmp_path):
     for number in range(3):
         write_study(source, number, {"Liver": LIVER})
@@ -164,7 +163,6 @@ def test_labels_that_another_drawing_replaces_get_a_note(run, source):
     assert "replace those of an earlier drawing" in run()
 
 
-@pytest.mark.heavy
 def test_workers_that_die_at_their_start_are_not_blamed_on_the_files(source, tmp_path):
     write_study(source, 1)
     script = tmp_path / "script.py"

@@ -11,8 +11,6 @@ from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels
 
 from fedward_imaging.datasets.discovery.layouts import find_cases
 
-pytestmark = pytest.mark.heavy
-
 
 def trace_through_centres(path, series):
     """Draw LIVER as rt-utils does."""

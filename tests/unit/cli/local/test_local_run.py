@@ -140,7 +140,6 @@ def observations():
     return [*found, part(COUNT, "north", 0.8, 0), part(COUNT, "south", 0.6, 0), status("Completed")]
 
 
-@pytest.mark.heavy
 @settings(suppress_health_check=SHARED_FIXTURES, max_examples=30)
 @given(data=st.data())
 def test_each_record_is_written_once_despite_crashes_and_repetitions(data, tmp_path):

@@ -17,8 +17,6 @@ from fedward_cli.local.overlap_warnings import scored_after_training
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.enrolment import CohortFolder
 
-pytestmark = pytest.mark.heavy
-
 SPLIT = {"training": ["ann", "bob", "cyd"], "validation": ["dan", "eve"], "test": ["fay"]}
 NAMES = [name for names in SPLIT.values() for name in names]
 HAS_TEST = {"testFraction": 0.2}

@@ -107,7 +107,6 @@ async def test_a_process_that_ignores_sigterm_is_killed_with_its_children(tmp_pa
     await until(lambda: not any(map(is_alive, pids)))
 
 
-@pytest.mark.heavy
 @pytest.mark.linux
 async def test_processes_end_with_a_killed_supervisor(tmp_path):
     child = script(tmp_path, STUBBORN)

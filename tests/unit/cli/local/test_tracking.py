@@ -95,7 +95,6 @@ def test_a_run_that_cannot_be_tracked_is_refused(tmp_path, documents, monkeypatc
     assert "[tracking]'" in refusal("https://mlflow.example.org")
 
 
-@pytest.mark.heavy
 def test_a_local_store_gets_the_run_under_its_folders_name_and_without_internal_metrics(
     tmp_path, documents, monkeypatch
 ):

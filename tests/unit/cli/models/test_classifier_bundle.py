@@ -11,7 +11,6 @@ from fedward_cli import api
 pytestmark = pytest.mark.torch
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("channels", "patch", "trained_blocks"),
     [

@@ -61,7 +61,6 @@ def test_the_loader_gives_the_trained_network(bundle):
     assert not network.training
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_the_loader_adds_the_integer_buffers_of_a_network(plan, tmp_path):
     import torch
@@ -150,7 +149,6 @@ def test_a_researchers_bundle_is_delivered_with_a_loader(plan):
     }
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 @pytest.mark.parametrize(("name", "size"), [("MobileNetUNet", (48, 16, 3)), ("ResNetUNet", (16, 48))])
 def test_monai_exports_a_slice_network_to_torchscript_for_any_size(plan, name, size, tmp_path, monkeypatch):

@@ -14,7 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.prediction.output import COLUMNS
 from fedward_protocol.spreadsheets import csv_text
 
-pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+pytestmark = pytest.mark.torch
 
 
 @pytest.fixture(scope="module")

@@ -45,7 +45,6 @@ def get(tmp_path, command):
     return get
 
 
-@pytest.mark.heavy
 def test_a_model_comes_out_of_the_gateways_pod_without_any_code(tmp_path, command, answer):
     keep(tmp_path, liver_plan())
     answer("pods", {"items": [{"metadata": {"name": "gateway"}, "status": {"phase": "Running"}}]})

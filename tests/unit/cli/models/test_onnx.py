@@ -60,7 +60,6 @@ def segmentation(network, patch, folder):
     return models.deliver(folder / "run", plan, folder / "weights.safetensors") / "bundle"
 
 
-@pytest.mark.heavy
 def test_a_transposed_picture_gives_the_mask_of_predict(export, tmp_path):
     bundle = segmentation({"name": "MobileNetUNet"}, [48, 32], tmp_path)
     pixels = np.random.default_rng(0).integers(1, 256, (32, 48), np.uint8)
@@ -96,7 +95,6 @@ def test_a_network_for_volumes_gives_the_logits_of_pytorch(network, patch, expor
     np.testing.assert_allclose(logits, variables["load_network"]()(images).detach(), atol=1e-3)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("patch", "trained_blocks"),
     [

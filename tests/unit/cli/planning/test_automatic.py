@@ -64,7 +64,6 @@ def test_a_job_without_an_algorithm_resumes_a_run_with_fedavg_only_if_that_may_h
     assert with_stored_choices(job, out).plan_to_resume(begun) == begun
 
 
-@pytest.mark.heavy
 def test_effort_sets_the_length_of_automatic_jobs_only(tmp_path, command, documents):
     site = write_site(tmp_path / "north")
     for effort in ("quick", "full"):
@@ -149,7 +148,6 @@ def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_
     assert "TrainedWithoutWeights" in {each.code for each in findings_of(runs.result(), tmp_path / "out")}
 
 
-@pytest.mark.heavy
 def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(tmp_path, monkeypatch, capsys):
     copy = tmp_path / "weights" / RESNET_18.name / "model.safetensors"
     copy.parent.mkdir(parents=True)
@@ -161,7 +159,6 @@ def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(t
     assert "training uses a ResNetUNet" in capsys.readouterr().out
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("available", [None, RESNET_18])
 def test_missing_weights_change_the_network_and_nothing_that_it_does_not_affect(available, tmp_path, monkeypatch):
     if available:
@@ -177,7 +174,6 @@ def test_missing_weights_change_the_network_and_nothing_that_it_does_not_affect(
     assert (plan.training.resized_shape, plan.training.optimizer.name) == ((96, 96), "Muon")
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
@@ -189,7 +185,6 @@ def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
     assert configure_job(job, print).plan().model.network == first.model.network
 
 
-@pytest.mark.heavy
 def test_a_job_continues_from_a_hospitals_copy_with_its_preparation_and_offline(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
@@ -218,7 +213,6 @@ def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
     assert "even the ground truth reaches a Dice of only about 0.00 for liver, 0.00 for tumour" in cautions(8)[0]
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_a_job_continues_from_the_network_that_an_automatic_job_delivered(tmp_path, monkeypatch):
     monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))

@@ -36,7 +36,6 @@ def errors(path, *overrides):
     return [message.replace(f"{path}: ", "") for message in error.value.messages]
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.name)
 def test_every_example_is_valid(example, tmp_path):
     job = load_job(example)

@@ -23,7 +23,6 @@ def test_sites_take_turns_on_the_allowed_gpus():
     assert share_gpus([], "ab") == {}
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_a_driver_that_torch_cannot_use_gives_its_problem_and_the_install_command(tmp_path):
     (tmp_path / "nvidia-smi").touch(0o755)

@@ -13,7 +13,6 @@ from fedward_cli.terminal.plan_screen import plan_screen
 from fedward_protocol.pretrained import RESNET_18
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_a_terminal_gets_a_screen_and_a_pipe_gets_yaml(command, tmp_path, monkeypatch):
     write_site(tmp_path / "north", ["t1"])

@@ -81,7 +81,6 @@ def test_one_patients_masks_change_only_a_plan_without_privacy(tmp_path, trainin
     assert (configured(folder, training).configuration == before) == bool(training)
 
 
-@pytest.mark.heavy
 def test_as_many_training_patients_get_the_same_rate_whether_the_others_validate_or_test(tmp_path):
     folder = write_nnunet(tmp_path / "north", cases=10)
     splits = [{"validationFraction": 0.4}, {"validationFraction": 0.2, "testFraction": 0.2}]
@@ -90,7 +89,6 @@ def test_as_many_training_patients_get_the_same_rate_whether_the_others_validate
     assert with_test.training.optimizer.lr == without_test.training.optimizer.lr
 
 
-@pytest.mark.heavy
 def test_as_many_training_cases_get_as_many_steps_whether_the_others_validate_or_test(tmp_path):
     folder = write_nnunet(tmp_path / "north", cases=10)
     splits = [{"validationFraction": 0.6}, {"validationFraction": 0.2, "testFraction": 0.4}]

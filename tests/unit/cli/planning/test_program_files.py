@@ -79,7 +79,6 @@ open(HERE / "conf" / "a.yaml")
     assert save(files, "--include=conf", f"--set=image=example.org/own@sha256:{'0' * 64}") == ""
 
 
-@pytest.mark.heavy
 def test_the_trainers_modules_are_those_of_its_lock():
     lock = (ROOT / "scripts/requirements/node.txt").read_text()
     locked = set(re.findall(r"(?m)^([\w-]+)==", lock)) - {"triton", "colorama"}  # uninstalled; Windows only
@@ -124,7 +123,6 @@ fedward.connect({"w": numpy.ones(importlib.import_module(open("configs/model.yam
 }
 
 
-@pytest.mark.heavy
 def test_a_project_runs_from_what_travels(tmp_path, monkeypatch, command):
     write_files(tmp_path / "project", PROJECT)
     (tmp_path / "north").mkdir()

@@ -18,8 +18,6 @@ from fedward_imaging.datasets.selection import Selection
 from fedward_operator.api.job import Resources
 from fedward_operator.api.policy import InspectedDataset
 
-pytestmark = pytest.mark.heavy
-
 PATIENTS = {"north": 13, "south": 5, "west": 6, "tiny": 3}
 
 

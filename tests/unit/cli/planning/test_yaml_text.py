@@ -28,7 +28,6 @@ def test_a_key_may_replace_a_merged_one():
     assert load_all("- &a {x: 1, z: 2}\n- {<<: *a, x: 3}")[0][1] == {"x": 3, "z": 2}
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("text", "message"),
     [

@@ -35,7 +35,6 @@ def write_lesions(root, second_is_lesion):
     return root
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("network", "depth", "activation", "second_is_lesion"),
     [

@@ -66,7 +66,6 @@ def values(out):
     return found
 
 
-@pytest.mark.heavy
 def test_models_of_version_0_1_give_the_same_label_map(run, tmp_path):
     assert predict(run, "scans", "--out=new") == 0
     plan = models.organ_plan(spacing=[2, 2, 2]).model_dump_json().encode()
@@ -82,7 +81,6 @@ def test_models_of_version_0_1_give_the_same_label_map(run, tmp_path):
         assert np.array_equal(voxels("old/a.nii.gz"), voxels("new/a.nii.gz"))
 
 
-@pytest.mark.heavy
 def test_label_values_come_from_the_best_source_and_a_guess_has_a_warning(tmp_path, capsys):
     run = untrained(models.organ_plan(), tmp_path)
 

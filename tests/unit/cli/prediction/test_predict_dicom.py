@@ -43,7 +43,6 @@ def label_map(path, series):
     return np.take([0, *models.ORGANS.values()], numbers.T)
 
 
-@pytest.mark.heavy
 def test_rules_choose_the_channels_and_the_seg_equals_the_result_for_nifti(capsys):
     model = untrained(("t1", "t2"))
     write_series("study", np.abs(IMAGE), OBLIQUE, "MR", SeriesDescription="ax T2", **STUDY)
@@ -89,7 +88,6 @@ def test_an_optional_channel_is_still_needed_by_a_model_that_always_had_it():
     assert "training.channelDropout" in row["note"]
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("removed", ["rtstruct", "seg"])
 def test_importing_either_result_of_a_tilted_series_gives_the_same_voxels(removed):
     tilted = OBLIQUE.copy()
@@ -106,7 +104,6 @@ def test_importing_either_result_of_a_tilted_series_gives_the_same_voxels(remove
     assert np.array_equal(np.take([0, *models.ORGANS.values()], voxels(imported)), expected)
 
 
-@pytest.mark.heavy
 def test_a_broken_series_fails_alone_and_scouts_and_previews_are_left_out():
     write_series("export/=1+1", IMAGE, **STUDY)
     write_series("export/scout", IMAGE[:, :, 0], ImageType=r"ORIGINAL\PRIMARY\LOCALIZER", **STUDY)

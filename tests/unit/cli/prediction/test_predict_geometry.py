@@ -138,7 +138,6 @@ def write_rules(*channels):
     return "--rules=rules.yaml"
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("seed", "kind"), list(enumerate(["oblique", "flipped", "uneven", "tilted and uneven"])))
 def test_every_result_has_the_place_and_the_volume_of_the_object(model, seed, kind):
     random = np.random.default_rng(seed)

@@ -18,7 +18,7 @@ from fedward_cli.prediction.log import Log
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.run import predict_with
 
-pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+pytestmark = pytest.mark.torch
 
 INTERRUPT = """
 import sys

@@ -75,7 +75,6 @@ def study(tmp_path_factory):
     return SimpleNamespace(plan=plan, data=data, run=run, metrics=last["metrics"])
 
 
-@pytest.mark.heavy
 def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(study, tmp_path, monkeypatch, capsys):
     bundle = shutil.copytree(study.run / "bundle", tmp_path / "bundle")
     monkeypatch.setenv(VARIABLE, str(tmp_path / "nowhere"))
@@ -94,7 +93,6 @@ def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(
     assert doubts.startswith("2 of 3 results flagged for review")
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("training", "noted", "gap"), [(20, ["stripes"], "uses a default threshold"), (14, [], "not checked")]
 )
@@ -113,7 +111,6 @@ def test_with_few_validation_patients_scans_are_checked_if_enough_train(study, t
     assert gap in (tmp_path / "out/outlines.html").read_text().lower()
 
 
-@pytest.mark.heavy
 def test_a_program_can_use_monais_engines_after_it_has_predicted(study, tmp_path):
     program = """
 import sys
@@ -126,13 +123,11 @@ assert issubclass(monai.engines.SupervisedEvaluator, ignite.engine.Engine)
     subprocess.run([sys.executable, "-c", program, study.run, scan, tmp_path / "out"], check=True)
 
 
-@pytest.mark.heavy
 def test_monai_loads_a_bundle_with_profiles(study):
     found = models.voxels(plain_monai(study.run / "bundle", [study.data / "imagesTr/case00_0000.png"]))
     assert models.dice(found.squeeze().T > 0, draw(0, "benign", "round") > 120) > 0.9
 
 
-@pytest.mark.heavy
 def test_report_and_card_show_how_well_the_notes_found_the_poor_results(study):
     result = result_of(Attempt(study.plan, 1), History(study.run), datetime.now(UTC), Ending("Failed"))
     means = {"dice": 0.8, "was_poor": 20 / 100, "was_doubted": 19 / 100, "was_poor_and_doubted": 15 / 100}
@@ -149,7 +144,6 @@ def test_report_and_card_show_how_well_the_notes_found_the_poor_results(study):
         assert "good results, 5 %" in text
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("rounds", [0, 2])
 def test_only_a_job_that_does_not_train_keeps_the_profiles_of_its_initial_model(study, rounds):
     weights = study.run / "model.safetensors"
@@ -158,14 +152,12 @@ def test_only_a_job_that_does_not_train_keeps_the_profiles_of_its_initial_model(
     assert [model[name].any() for name in PROFILES] == [rounds == 0] * 2
 
 
-@pytest.mark.heavy
 def test_a_trainer_sends_no_profile_beside_noisy_scores_whatever_the_hub_has_planned(study, tmp_path):
     plan = lesion_plan(evaluation={"noise": {"epsilon": 1}})
     agent.run(plan, study.data, agent.create_model(plan, tmp_path), tmp_path / "s", [{"steps": 1}])
     assert not any(read_tensors(tmp_path / "s/1.safetensors")[name].any() for name in PROFILES)
 
 
-@pytest.mark.heavy
 def test_a_fine_tuned_classifier_points_out_a_scan_of_another_kind(tmp_path):
     from fedward_imaging.classification.predictor import Predictor
 
@@ -218,7 +210,6 @@ def test_a_policy_can_refuse_profiles(allows, asks, reasons):
     assert [each.reason for each in violates_privacy(plan, Privacy(allow_profiles=allows))] == reasons
 
 
-@pytest.mark.heavy
 def test_a_trainer_sends_no_scan_profile_under_a_plan_of_0_5(study, tmp_path):
     plan = study.plan.model_copy(update={"training": study.plan.training.model_copy(update={"coarse_profile": None})})
     agent.run(plan, study.data, agent.create_model(plan, tmp_path), tmp_path / "s", [{"steps": 1}])

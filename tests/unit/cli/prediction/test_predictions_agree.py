@@ -12,7 +12,7 @@ from tests.unit.node.trainer import program_agent as agent
 
 from fedward_protocol.plan import Model, Network
 
-pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+pytestmark = pytest.mark.torch
 
 TRAINING = {"localSteps": 120, "optimizer": {"lr": 0.03}, "loss": "DiceCE", "mirror": []}
 

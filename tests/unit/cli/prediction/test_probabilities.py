@@ -7,7 +7,7 @@ from tests.unit.cli import trained_models as models
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
-pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+pytestmark = pytest.mark.torch
 
 
 @pytest.mark.parametrize("activation", ["sigmoid", "softmax"])

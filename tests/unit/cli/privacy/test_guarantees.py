@@ -52,7 +52,6 @@ def test_the_first_sentence_covers_scores_only_if_they_have_noise(noise):
     assert (found.guarantee in short, loss_of(found) in short) == (True, True)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("plan", "patients", "warning"),
     [

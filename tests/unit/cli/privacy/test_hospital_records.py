@@ -57,7 +57,6 @@ def answer(pod, kind, *items):
     (pod / kind).write_text(json.dumps({"items": items}))
 
 
-@pytest.mark.heavy
 def test_a_review_has_the_hospitals_patients_and_its_remaining_budget(pod, command):
     job = site_job(plan_for(model=Model(script=Script(files={"train.py": "raise SystemExit"}))))
     answer(pod, "sitejobs.fedward.io", resource("brain-0123abcd", job))
@@ -104,7 +103,6 @@ def test_a_review_shows_no_fresh_budget_for_a_dataset_that_may_be_a_renamed_one(
     assert "5 of your budget of 8 is left" in review_under_budgets(pod, command)
 
 
-@pytest.mark.heavy
 def test_a_review_counts_what_a_dataset_of_the_same_patients_has_spent(pod, command):
     job = site_job(plan_for(model=Model(script=Script(files={"train.py": "raise SystemExit"}))))
     answer(pod, "sitejobs.fedward.io", resource("brain-0123abcd", job))
@@ -131,7 +129,6 @@ def test_the_log_is_copied_from_the_gateway(pod, command, tmp_path):
     assert f"intact, 2 records, head {log.head}" in command("audit", "export", "--out", tmp_path / "out").out
 
 
-@pytest.mark.heavy
 def test_a_patient_is_found_by_any_of_their_cases(pod, command):
     store = CohortStore(pod / "state")
     job = JobIdentity(name="liver", namespace="research", uid="uid-00001")
@@ -142,7 +139,6 @@ def test_a_patient_is_found_by_any_of_their_cases(pod, command):
         assert "research/liver on ct, from 2026-03-04: 2 cases for test" in command("audit", "patient", name).out
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("has_ended", "part", "kind", "is_deleted"),
     [
@@ -172,7 +168,6 @@ def test_an_erasure_deletes_an_ended_or_paused_jobs_volume_and_fails_while_a_tra
     assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (is_deleted, "")
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("local", "said"), [((), "Delete the patient's files"), (("head.*",), "fedward decline")])
 def test_a_paused_job_without_a_cohort_keeps_its_volume_only_for_local_layers(pod, command, local, said):
     job = site_job(plan_for(model=Model(script=Script(files={"train.py": ""}), local=local)))
@@ -188,7 +183,6 @@ def test_a_paused_job_without_a_cohort_keeps_its_volume_only_for_local_layers(po
     assert said in shown
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("has_cohort", [False, True])
 def test_naming_the_data_set_deletes_a_volume_unless_its_cohort_lacks_the_patient(pod, command, has_cohort):
     if has_cohort:
@@ -206,7 +200,6 @@ def test_naming_the_data_set_deletes_a_volume_unless_its_cohort_lacks_the_patien
     assert (pod / "deleted").exists() != has_cohort
 
 
-@pytest.mark.heavy
 def test_an_inspections_record_is_erased_also_for_a_patient_whom_no_job_has_used(pod, command):
     answer(pod, "sitejobs.fedward.io")
     answer(pod, "jobs.batch,persistentvolumeclaims")
@@ -226,7 +219,6 @@ def test_an_inspections_record_is_erased_also_for_a_patient_whom_no_job_has_used
     assert logged == ["The thumbnails and measurements of brats were erased by ann. Cause: request."]
 
 
-@pytest.mark.heavy
 def test_deleting_the_volume_of_a_job_without_a_cohort_does_not_make_a_misspelt_name_succeed(pod, command):
     store = CohortStore(pod / "state")
     job = JobIdentity(name="earlier", namespace="research", uid="uid-00001")
@@ -248,7 +240,6 @@ def test_a_second_decline_does_not_claim_to_delete_the_volume(verdict, said):
     assert said in after_decline(resource("brain-1", site_job()) | {"status": status})
 
 
-@pytest.mark.heavy
 def test_a_namesake_in_another_data_set_is_not_erased(pod, command):
     store = CohortStore(pod / "state")
     member = Member(pseudonym(KEY, "P1_a"), pseudonym(KEY, "P1"), "training", label="a" * 16)
@@ -266,7 +257,6 @@ def test_a_namesake_in_another_data_set_is_not_erased(pod, command):
     assert [store.cohort(job).members[0].label for job in ("uid-liver", "uid-brain")] == ["", member.label]
 
 
-@pytest.mark.heavy
 def test_a_name_of_two_patients_erases_neither(pod, command):
     store, job = CohortStore(pod / "state"), plan_for().job
     store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))

@@ -84,7 +84,6 @@ def test_the_job_and_the_policy_together_protect_what_leaves():
     assert any("may not fit your budget;" in each for each in found.warnings)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("parameters", "is_warned"), [(350_000, True), (900, False)])
 def test_a_private_job_that_cannot_learn_gets_a_warning(parameters, is_warned):
     plan = plan_for(training=Training(differential_privacy=DifferentialPrivacy(target_epsilon=8)))
@@ -201,7 +200,6 @@ def test_a_file_is_reviewed_without_running_its_code(tmp_path, command):
     assert not (tmp_path / "started").exists()
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_a_built_in_model_is_measured_without_the_code_in_the_reviewers_folder(tmp_path, command, monkeypatch):
     spec = {

@@ -64,7 +64,6 @@ def limits(matrix):
     return np.array([[matrix.limits(given, called) for called in matrix.names] for given in matrix.names])
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("others", [[], [{"name": "effusion", "classes": ["0", "1"]}]])
 def test_matrix_and_kappa_are_those_of_all_cases(tmp_path, others):
     run = study(tmp_path, targets=[GRADE, *others])
@@ -80,7 +79,6 @@ def test_matrix_and_kappa_are_those_of_all_cases(tmp_path, others):
         assert f"{kappa:.3f}" in text
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("options", [{"min_cases": 5}, {"old": ["south"]}, {"old": list(SITES)}])
 def test_a_count_that_a_site_keeps_is_shown_as_a_range_around_the_truth(tmp_path, options):
     run = study(tmp_path, **options)
@@ -98,7 +96,6 @@ def test_a_count_that_a_site_keeps_is_shown_as_a_range_around_the_truth(tmp_path
         assert not expected[cells == "0"].any()
 
 
-@pytest.mark.heavy
 def test_a_withheld_class_is_not_shown_as_empty(tmp_path):
     run = study(tmp_path, {"north": (30, 20, 20, 20, 0), "south": (20, 20, 20, 8, 2)}, min_cases=5)
     (matrix,) = matrices_of(run.board[0], run.result)
@@ -145,7 +142,6 @@ def test_the_interval_of_kappa_covers_the_true_value(patients):
     assert 0.92 < coverage < 0.98
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("sites", "classes", "never", "named"),
     [
@@ -182,7 +178,6 @@ def test_a_low_auc_names_the_mobilenet_where_it_can_be_the_next_step(tmp_path, n
     assert any("model.network.name=MobileNetV3" in each.remedy for each in run.result.findings) == is_named
 
 
-@pytest.mark.heavy
 def test_hospitals_are_compared_on_the_classes_that_they_share(tmp_path):
     run = study(tmp_path, {"north": (60, 30, 40, 25, 2), "south": (20, 0, 14, 8, 0)})
     aucs = [

@@ -150,7 +150,6 @@ def check_scores(run):
     return rows
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("min_cases", "cases_each"), [(1, 1), (1, 3), (5, 1), (10, 1), (10, 3)])
 def test_each_score_is_exact_or_within_its_stated_error(tmp_path, min_cases, cases_each):
     sites = {site: {"positives": p, "negatives": n, "cases_each": cases_each} for site, (p, n) in SIZES.items()}
@@ -215,7 +214,6 @@ def test_intervals_are_wilsons_and_walds(tmp_path):
     assert found["calibration_slope"].high - found["calibration_slope"].value == pytest.approx(radius, rel=0.01)
 
 
-@pytest.mark.heavy
 def test_a_threshold_of_the_job_makes_the_validation_exact_too(tmp_path):
     rows = check_scores(study(tmp_path, 10, targets=[DIAGNOSIS | {"threshold": 0.3}]))
     assert not any(row["error_bound"] for row in rows)
@@ -226,7 +224,6 @@ def test_a_threshold_close_to_one_is_not_written_as_one(tmp_path):
     assert all("probability is at least 0.9996," in text for text in texts(tmp_path))
 
 
-@pytest.mark.heavy
 def test_the_test_of_sites_that_count_at_one_half_is_estimated_within_a_bound(tmp_path):
     rows = check_scores(study(tmp_path, 10, are_sites_old=True))
     assert {row["split"] for row in rows if row["metric"] == "accuracy" and row["error_bound"]} == {
@@ -235,7 +232,6 @@ def test_the_test_of_sites_that_count_at_one_half_is_estimated_within_a_bound(tm
     }
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("are_sites_old", [False, True])
 def test_several_targets_are_scored_by_their_own_rules_or_not_at_all(tmp_path, are_sites_old):
     run = study(tmp_path, 5, targets=[DIAGNOSIS, KIND], are_sites_old=are_sites_old)
@@ -320,7 +316,6 @@ for out in map(Path, sys.argv[1:]):
 """
 
 
-@pytest.mark.heavy
 def test_a_folder_of_version_0_3_gets_one_rule_and_marks_what_that_version_estimated(tmp_path):
     exact, merged = (study(tmp_path / str(min_cases), min_cases, are_sites_old=True) for min_cases in (1, 10))
     for run in (exact, merged):

@@ -148,7 +148,6 @@ def test_an_evaluation_is_named_after_its_model_and_dataset(tmp_path):
     assert ["rounds", "–", "6 of 6"] in facts
 
 
-@pytest.mark.heavy
 def test_the_copy_for_mlflow_has_no_dots(tmp_path):
     from fedward_cli.tracking.mlflow_run import _without_scans
 

@@ -187,7 +187,6 @@ def test_a_predicted_region_has_the_colour_of_its_position_in_the_model(tmp_path
     assert [tuple(map(int, each)) for each in shown] == [colour(1)]
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 def test_of_1000_predictions_the_page_has_the_most_doubtful_and_stays_small_and_private(tmp_path):
     drawn = set()

@@ -82,7 +82,6 @@ def test_the_first_sentence_has_the_state_of_the_run(tmp_path, changes, expected
     assert expected in Page(runs.write(tmp_path, runs.result(**changes), runs.records(rounds=2))).text
 
 
-@pytest.mark.heavy
 def test_a_report_of_many_hospitals_is_readable_and_small(tmp_path):
     names = tuple(f"hospital-{number:02}" for number in range(71))
     missed = tuple(Problem(reason="RoundClosed", site=names[n % 71], round=n) for n in range(1, 300))

@@ -20,7 +20,7 @@ from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.tensors import read_tensors, write_tensors
 
-pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+pytestmark = pytest.mark.torch
 
 HEIGHT, WIDTH = 64, 96
 PLACES = [(row, column) for row in (10, 54) for column in (12, 48, 84)]

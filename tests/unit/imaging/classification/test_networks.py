@@ -19,7 +19,6 @@ pytestmark = pytest.mark.torch
 EIGHT_BITS = [{"method": "window", "lower": 0, "upper": 255}]
 
 
-@pytest.mark.heavy
 def test_the_backbone_computes_what_the_published_model_does():
     import torch
 
@@ -121,7 +120,6 @@ def test_both_kinds_of_training_have_the_same_loss():
     assert cross_entropy(torch.tensor(logits), torch.tensor(classes), [1, 3]).item() == pytest.approx(np.mean(expected))
 
 
-@pytest.mark.heavy
 def test_fine_tuning_finds_the_one_slice_that_matters_and_changes_only_the_last_blocks():
     import torch
 

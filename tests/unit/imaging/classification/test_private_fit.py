@@ -69,7 +69,6 @@ def test_a_second_accountant_confirms_epsilon_for_the_noise_that_is_added():
     assert sums.privacy_loss(5)["epsilon"] < 1.5
 
 
-@pytest.mark.heavy
 def test_with_enough_patients_the_head_learns_despite_the_noise():
     fits = [PrivateFit(*cases(seed, 100), list(map(str, range(100))), [1], PrivateSums(PLAN)) for seed in range(2)]
     tensors = first_head(FEATURES, 1)

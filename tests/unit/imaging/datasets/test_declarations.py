@@ -212,7 +212,6 @@ def test_ct_is_recognised_by_its_names():
     assert not any(map(is_ct, ["OCT", "SPECT", "CBCT", "PET-CT", "duct", "T1c", "cT1", "CTV", ""]))
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("module", "library"), [("discovery.layouts", "nibabel"), ("dataset", "SimpleITK")])
 def test_libraries_are_imported_only_where_needed(module, library):
     code = f"import sys, fedward_imaging.datasets.{module}; sys.exit({library!r} in sys.modules)"

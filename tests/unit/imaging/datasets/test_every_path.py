@@ -148,7 +148,6 @@ PATHS = {
 """Each path returns the names of its cases by split, and is listed with the splits that it has."""
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 @pytest.mark.parametrize("path", PATHS)
 def test_every_path_has_the_declared_cases_in_the_declared_splits(root, path):

@@ -95,7 +95,6 @@ def test_a_drawn_split_keeps_near_copies_together_as_different_patients(tmp_path
     assert [each.count for each in found.notices() if each.code == "NearCopies"] == [16]
 
 
-@pytest.mark.heavy
 def test_declared_patients_keep_the_split_of_their_names(tmp_path):
     found = checked(write_pictures(tmp_path / "twins", twins(), oneCasePerPatient=True))
     assert splits_of(found) == splits_of(checked(write_pictures(tmp_path / "strangers", strangers())))
@@ -139,7 +138,6 @@ def test_a_recorded_search_is_repeated_for_other_patients(tmp_path):
     assert len(search_once(tmp_path, signatures, ["P", "Q", "R", "S"])) == 2
 
 
-@pytest.mark.heavy
 def test_a_begun_job_keeps_its_cohort(tmp_path, monkeypatch):
     root = write_pictures(tmp_path / "scans", twins())
     cohort = CohortFolder(tmp_path)

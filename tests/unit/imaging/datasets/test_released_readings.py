@@ -4,7 +4,6 @@ import json
 import os
 from pathlib import Path
 
-import pytest
 from tests import releases
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 from tests.unit.imaging.datasets.sites import declare
@@ -35,7 +34,6 @@ LAYOUTS = {
 REAL = ("hippocampus", "brain-tumour/cs", "breast-ultrasound/spain", "heart/normal", "head-neck/thin")
 
 
-@pytest.mark.heavy
 def test_cases_patients_and_split_are_those_of_0_4(tmp_path):
     roots = [lay_out(tmp_path / name, *patterns) for name, patterns in LAYOUTS.items()]
     declare(tmp_path / "words", maskNames="bob", patientPattern="-(.)")

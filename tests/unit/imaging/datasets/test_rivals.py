@@ -133,7 +133,6 @@ def test_the_copies_of_roboflow_are_one_patient(tmp_path):
     assert not patient_sources(find_cases(tmp_path), Data(dataset="site")), "a report must not count them as patients"
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("ending", "name", "text"),
     [

@@ -66,7 +66,6 @@ def organs(count, shape=(512, 512, 300), spacing=(0.8, 0.8, 1.5), **changes):
     return site(shape, spacing, 500, [f"organ{number}" for number in range(count)], ["ct"], **changes)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("data", "network", "memory_gib"),
     [

@@ -25,7 +25,6 @@ def spins(module, *arguments, **variables):
     return set(re.findall(r"GOMP_SPINCOUNT = '(\d+)'", ran.stderr))
 
 
-@pytest.mark.heavy
 def test_a_trainer_limits_the_spinning():
     assert spins("fedward_node.trainer.main", "--help") == {"3000"}
 

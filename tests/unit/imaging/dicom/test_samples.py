@@ -89,7 +89,6 @@ def test_names_in_every_character_set_equal_what_pydicom_reads():
         assert read_header(Path(image.filename)).info.patient_name == image.PatientName
 
 
-@pytest.mark.heavy
 def test_a_series_without_uids_equals_what_itk_reads(data):
     folder = data / "ct-organs/example_ct_dicom"
     volume = volume_in(folder)
@@ -98,7 +97,6 @@ def test_a_series_without_uids_equals_what_itk_reads(data):
     assert answer(data / "ct-organs/example_seg_dicom.nii.gz", volume.grid).shape == volume.values.shape
 
 
-@pytest.mark.heavy
 def test_a_tilted_ct_equals_each_slice_at_its_place(data):
     folder = data / "dicom-ct-tilt/philips_ct_tilt/dicom"
     volume = volume_in(folder)

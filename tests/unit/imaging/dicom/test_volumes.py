@@ -234,7 +234,6 @@ def test_a_series_that_would_be_distorted_is_refused(tmp_path, attributes, reaso
         volume_in(tmp_path)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("syntax", [None, uid.RLELossless, uid.JPEGLSLossless])
 def test_a_last_slice_that_is_cut_anywhere_is_noticed(tmp_path, syntax):
     last = write_series(tmp_path, np.ones((16, 16, 2)))[-1]

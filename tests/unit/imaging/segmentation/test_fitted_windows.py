@@ -28,7 +28,6 @@ def test_only_a_plan_that_asks_for_it_gets_fewer_windows(fits, windows):
     assert np.array_equal(found.mask(0), image > 0)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("axes", "activation", "sign"), [(3, "softmax", -1), (2, "sigmoid", 1)])
 def test_the_bundle_agrees_with_predict_also_at_the_edge_of_the_windows(axes, activation, sign, tmp_path):
     import torch

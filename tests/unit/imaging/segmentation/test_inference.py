@@ -11,7 +11,6 @@ NAMES = [f"organ{number}" for number in range(9)]
 TILTED = np.array([[1, 0, 0, 5], [0, 1.2, 0.3, -7], [0, 0, 2, 3], [0, 0, 0, 1]])
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("activation", ["softmax", "sigmoid"])
 @pytest.mark.parametrize("spacing", [None, [1.4, 0.9, 1.7]])
 @pytest.mark.parametrize("most_logits", [10**9, 10_000])

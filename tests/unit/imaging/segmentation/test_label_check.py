@@ -114,7 +114,6 @@ def test_an_undrawn_label_is_no_missed_organ_if_it_is_predicted_within_that_orga
     assert (predicted[piece] == 2).all()
 
 
-@pytest.mark.heavy
 def test_a_model_that_only_knows_the_usual_place_accuses_no_site():
     for first in range(0, 60, 6):
         assert (

@@ -29,7 +29,6 @@ def a_scan(shape, channels):
     return image, random.integers(0, 5, shape, np.uint8)
 
 
-@pytest.mark.heavy
 @pytest.mark.torch
 @pytest.mark.parametrize(
     ("shape", "affine", "methods", "training"),
@@ -85,7 +84,6 @@ def test_the_centres_of_crops_are_evenly_spaced_among_the_voxels_of_each_part(tm
         assert np.array_equal(centres, voxels[np.linspace(0, len(voxels) - 1, len(centres)).round().astype(int)])
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("dtype", [bool, np.uint8])
 def test_a_scattered_prediction_has_the_distances_of_scipy(dtype):
     spacing = (0.7, 0.9, 2.0)

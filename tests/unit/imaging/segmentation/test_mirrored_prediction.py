@@ -45,7 +45,6 @@ def test_a_network_that_shifts_a_dot_also_shifts_it_back_along_the_mirrored_axes
     assert set(map(tuple, np.argwhere(mask))) == {(5, 5, 5), second}
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("shape", "patch", "mirror"), [((19, 14, 5), [8, 8, 8], [1, 2]), ((39, 30, 1), [16, 16], [0])])
 def test_the_bundle_agrees_with_predict(shape, patch, mirror, tmp_path):
     import torch

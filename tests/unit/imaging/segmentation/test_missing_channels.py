@@ -97,7 +97,6 @@ def test_the_cache_does_not_keep_a_case_after_a_misnamed_file_has_arrived(tmp_pa
     assert load_cases([root], plan, 1, tmp_path).skipped == 1
 
 
-@pytest.mark.heavy
 def test_pooled_folders_keep_each_others_cached_cases(tmp_path, monkeypatch):
     monkeypatch.setenv("FEDWARD_CACHE_FOLDER", str(tmp_path / "cache"))
     plan = a_plan(training={"patch": [16, 16, 16]})
@@ -123,7 +122,6 @@ def test_each_channel_has_its_own_metric(channels, metrics):
     assert [without_channel(name, channels) for name in channels] == metrics
 
 
-@pytest.mark.heavy
 def test_a_missing_channel_is_always_zero_and_the_others_are_by_chance(tmp_path):
     window = {"method": "window", "lower": 900, "upper": 1200, "mean": 1000}
     changes = {"augmentation": {"noise": 0.1, "gamma": 0.3}, "normalization": [window] * 4}
@@ -174,7 +172,6 @@ def in_layout(folder, layout):
     return image
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("layout", ["numbers", "lists", "dataset", "table", "case first"])
 def test_after_a_split_each_file_is_still_the_same_channel(tmp_path, layout):
     source = tmp_path / "all"
@@ -218,7 +215,6 @@ def ablated(folder, min_cases):
     return with_ablations(scores, network, cases, plan, task, min_cases).single.values
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("holders", "is_reported"), [(0, True), (1, False), (3, True)])
 def test_the_score_without_a_channel_does_not_describe_the_few_who_have_it(tmp_path, holders, is_reported):
     values = ablated(without_t1c(tmp_path, NAMES[holders:]), min_cases=3)
@@ -227,7 +223,6 @@ def test_the_score_without_a_channel_does_not_describe_the_few_who_have_it(tmp_p
     assert "without_t2f" in values
 
 
-@pytest.mark.heavy
 def test_healthy_patients_do_not_fill_up_those_who_have_a_channel(tmp_path):
     without_t1c(tmp_path, NAMES[3:])
     save(tmp_path / "case_0/case_0-seg.nii.gz", np.zeros_like(liver()))
@@ -238,7 +233,6 @@ def test_healthy_patients_do_not_fill_up_those_who_have_a_channel(tmp_path):
     assert ("without_t1c" in values, "without_t2f" in values) == (False, True)
 
 
-@pytest.mark.heavy
 def test_a_case_is_not_scored_without_its_only_channel(tmp_path):
     brats(tmp_path)
     for channel in CHANNELS[1:]:

@@ -19,7 +19,6 @@ def plan_with(pretrained):
     )
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("is_training", [False, True], ids=["fixed statistics", "statistics of the batch"])
 def test_features_and_gradients_of_the_encoder_are_those_of_timm(is_training):
     import timm

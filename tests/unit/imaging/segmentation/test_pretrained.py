@@ -69,7 +69,6 @@ def test_the_convolutions_run_with_the_channels_last(channels):
     assert features[0].is_contiguous(memory_format=torch.channels_last)
 
 
-@pytest.mark.heavy
 def test_a_folder_replaces_the_download_and_its_file_is_checked(published, tmp_path, monkeypatch):
     copy_weights(tmp_path)
     monkeypatch.setenv(VARIABLE, str(tmp_path))
@@ -84,7 +83,6 @@ def test_a_folder_replaces_the_download_and_its_file_is_checked(published, tmp_p
         agent.create_model(resnet_plan(pretrained=RESNET_18.name), tmp_path)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("privacy", [None, {"noiseMultiplier": 1}])
 def test_only_trainable_tensors_change_also_with_batch_normalisation(privacy, tmp_path):
     plan = resnet_plan(trainable=["decoder.*", "head.*"], differentialPrivacy=privacy)
@@ -97,7 +95,6 @@ def test_only_trainable_tensors_change_also_with_batch_normalisation(privacy, tm
     assert changed == {"decoder", "head"}
 
 
-@pytest.mark.heavy
 def test_a_linear_head_trains_privately_and_loads_from_its_bundle(tmp_path):
     from fedward_imaging.segmentation.networks import load_network
     from fedward_imaging.training.description import describe
@@ -112,7 +109,6 @@ def test_a_linear_head_trains_privately_and_loads_from_its_bundle(tmp_path):
     assert load_network(describe(plan, None).plan(), tmp_path / "s/1.safetensors").linear
 
 
-@pytest.mark.heavy
 def test_the_statistics_of_a_pretrained_encoder_change_only_in_the_first_rounds(published, tmp_path):
     plan = resnet_plan(pretrained=RESNET_18.name, localSteps=1)
     first = agent.create_model(plan, tmp_path)
@@ -130,7 +126,6 @@ def test_differential_privacy_refuses_an_encoder_that_would_learn_statistics(tmp
         agent.create_model(resnet_plan(differentialPrivacy={"noiseMultiplier": 1}), tmp_path)
 
 
-@pytest.mark.heavy
 def test_a_variance_that_noise_made_negative_does_not_end_the_job(tmp_path):
     plan = resnet_plan()
     weights = read_tensors(agent.create_model(plan, tmp_path))
@@ -143,7 +138,6 @@ def test_a_variance_that_noise_made_negative_does_not_end_the_job(tmp_path):
     assert evaluated["metrics"]["dice"][1] == 1
 
 
-@pytest.mark.heavy
 def test_running_statistics_follow_torch_and_do_not_dominate_the_norm_of_an_update(published, tmp_path):
     import torch
     from safetensors.torch import load_file
@@ -177,7 +171,6 @@ def test_a_mirrored_prediction_is_refused_for_labels_with_sides(tmp_path):
         agent.create_model(plan, tmp_path)
 
 
-@pytest.mark.heavy
 def test_the_bundle_of_a_private_job_with_a_frozen_encoder_can_be_loaded(tmp_path):
     from fedward_imaging.segmentation.networks import load_network
     from fedward_imaging.training.description import describe

@@ -17,7 +17,6 @@ from fedward_protocol.tensors import read_tensors
 pytestmark = pytest.mark.torch
 
 
-@pytest.mark.heavy
 def test_only_the_head_leaves_and_the_rounds_spend_the_jobs_epsilon(tmp_path):
     _, found, model = train(tmp_path, {"targetEpsilon": 8})
 
@@ -72,7 +71,6 @@ def test_guidance_removes_specks_and_moves_an_outline_onto_the_edge_in_any_chann
     assert torch.equal(found[1], truth)
 
 
-@pytest.mark.heavy
 def test_a_few_windows_stand_for_a_long_volume_and_show_its_smallest_region(tmp_path):
     from fedward_imaging.segmentation.cases import INSIDE, load_cases
     from fedward_imaging.segmentation.networks import add_backbone, build_network

@@ -60,7 +60,6 @@ def load_large(data, **training):
     return plan, split.training + split.validation
 
 
-@pytest.mark.heavy
 def test_crops_are_the_same_from_tiles_from_the_whole_scan_and_without_a_cache(tmp_path):
     import torch
 
@@ -79,7 +78,6 @@ def test_crops_are_the_same_from_tiles_from_the_whole_scan_and_without_a_cache(t
         torch.testing.assert_close(crops[0, seed], crops[1, seed], rtol=0, atol=0)
 
 
-@pytest.mark.heavy
 def test_tiles_take_half_the_disk_and_leave_with_their_patient_as_older_files_do(tmp_path, volume):
     data = write_dataset(tmp_path / "data", two_organs(), cases=2)
     Cache().keep({"image": np.ones((1, 8, 8, 8), np.float32)}, "of-another-release")
@@ -95,7 +93,6 @@ def test_tiles_take_half_the_disk_and_leave_with_their_patient_as_older_files_do
     assert kept()["label"].equal(case["label"])
 
 
-@pytest.mark.heavy
 @pytest.mark.linux
 def test_a_cold_crop_reads_at_most_three_times_its_bytes(tmp_path, volume):
     from fedward_imaging.segmentation.loading import sampler_of

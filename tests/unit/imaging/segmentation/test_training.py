@@ -11,7 +11,6 @@ from fedward_protocol.tensors import read_tensors
 pytestmark = pytest.mark.torch
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("shape", "patch"), [((16, 16, 16), [16] * 3), ((16, 16, 1), [16] * 2)])
 def test_softmax_learns_two_organs_in_3d_and_2d(shape, patch, tmp_path):
     changes = {"rotation": 10, "scaling": 0.1, "gamma": 0.1, "noise": 0.05}

@@ -75,7 +75,6 @@ def test_a_complete_mask_that_tapers_off_is_known_throughout(tmp_path):
     assert known_slices(tmp_path, mask) == list(range(30))
 
 
-@pytest.mark.heavy
 def test_the_proposed_line_ends_the_warning_and_gives_the_statistics_of_complete_masks(tmp_path):
     complete = sparse_site(tmp_path / "complete", organ(range(8, 20)), emptySlices=None)
     sparse = sparse_site(tmp_path / "sparse", organ(THIRDS), emptySlices=None)

@@ -75,7 +75,6 @@ def test_folders_may_be_patients_and_are_named_only_if_the_description_lists_a_t
     assert counts(inspected(root)) == {"diagnosis": {"a": 5, "b": 5}}
 
 
-@pytest.mark.heavy
 def test_a_folder_with_masks_keeps_its_statistics_whatever_its_table_holds(tmp_path, inspected):
     root = sites.site(tmp_path / "site")
     before = inspected(root, min_cases=2)

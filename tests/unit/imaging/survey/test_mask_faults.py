@@ -27,7 +27,6 @@ def outline(case):
 IS_ODD = np.arange(24) % 2 > 0
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("fault", "code"),
     [

@@ -87,7 +87,6 @@ def test_no_count_reveals_the_one_patient_without_a_label_or_with_two_pieces(tmp
     assert labels(3) == [(4, None), (None, True)]
 
 
-@pytest.mark.heavy
 def test_no_scan_stays_in_memory(tmp_path):
     mask = liver().repeat(4, axis=0).repeat(4, axis=2)
     peaks = []
@@ -188,14 +187,12 @@ def test_differences_between_sites(tmp_path, south, code, text):
     assert all(text in each.message and "south" in each.sites for each in found)
 
 
-@pytest.mark.heavy
 def test_releases_of_brats_raise_no_alarm(tmp_path):
     new = survey(brats(tmp_path / "new"))
     old = survey(brats(tmp_path / "old", 4, "_"))
     assert new.notices + old.notices + compare_sites({"new": new.statistics, "old": old.statistics}) == []
 
 
-@pytest.mark.heavy
 @needs_real_data
 def test_real_mri_raises_no_alarm():
     found = survey(REAL / "hippocampus")

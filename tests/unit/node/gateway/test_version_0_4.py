@@ -16,8 +16,6 @@ from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
 
-pytestmark = pytest.mark.heavy
-
 LISTED = EvaluationLimits(subgroups=("sex",))
 WRITE = """
 import asyncio, sys

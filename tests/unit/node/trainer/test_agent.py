@@ -123,7 +123,6 @@ async def refusal_of(agent):
     return caught.value.reason
 
 
-@pytest.mark.heavy
 def test_the_agents_process_imports_no_torch():
     code = "import sys, fedward_node.trainer.main; sys.exit('torch' in sys.modules or 'monai' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

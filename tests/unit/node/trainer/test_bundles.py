@@ -24,7 +24,7 @@ from fedward_protocol.bundle import read_bundle
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors
 
-pytestmark = [pytest.mark.torch, pytest.mark.heavy]
+pytestmark = pytest.mark.torch
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "bundle"
 

@@ -33,7 +33,6 @@ async def run(folder, answer, split="federation.split(range(10), range(10))", te
         await program.close(finished=False)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("answer", "metrics"),
     [
@@ -47,13 +46,11 @@ async def test_validation_scores_never_become_a_test(tmp_path, answer, metrics):
     assert (result.metrics, result.scores) == (metrics, None)
 
 
-@pytest.mark.heavy
 async def test_a_program_without_test_cases_is_refused_before_it_trains(tmp_path):
     with pytest.raises(RefusedError, match="keeps no test cases"):
         await run(tmp_path, "pass", split="None", tests=False)
 
 
-@pytest.mark.heavy
 async def test_test_patients_cannot_select_the_model(tmp_path):
     with pytest.raises(RefusedError, match="include test patients"):
         await run(tmp_path, "task.submit({}, 1, score(split.test))", tests=False)

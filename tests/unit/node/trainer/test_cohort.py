@@ -71,7 +71,6 @@ def start(site, data, tmp_path, monkeypatch):
     return start
 
 
-@pytest.mark.heavy
 async def test_added_cases_wait_and_move_nobody(site, data, start):
     first = await start(1)
     assert first == split_of(data, 1)  # as without a cohort, so that a job of 0.2 keeps its split
@@ -99,7 +98,6 @@ async def test_the_gateway_holds_no_name_and_no_unkeyed_hash(site, start):
     ]
 
 
-@pytest.mark.heavy
 async def test_a_patient_who_opts_out_does_not_return(site, data, start):
     first = await start()
     leaving = [first["training"][0], first["test"][0]]
@@ -129,7 +127,6 @@ async def test_the_last_patients_of_a_site_are_erased_too(site, data, start, tmp
     assert are_deleted or site.audit.of("cohort")[-1]["left"] == 15
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("name", "content"),
     [
@@ -156,7 +153,6 @@ def test_one_listed_case_takes_its_patient_out_and_an_unreadable_list_everybody(
         split_of(data)
 
 
-@pytest.mark.heavy
 async def test_a_patient_who_is_held_back_returns_to_their_part_once_the_line_is_corrected(site, data, start):
     first = await start()
     doubted = first["validation"][0]
@@ -201,7 +197,6 @@ async def test_changed_files_are_reported_and_no_trained_scan_is_scored(site, da
     assert (record["changed_labels"], record["missing"]) == (1, 2)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("known_by", ["model", "name", "ancestor"])
 async def test_a_job_scores_no_patient_that_its_first_model_was_trained_on(site, hub, data, start, known_by):
     first = await start()
@@ -246,7 +241,6 @@ async def test_the_gateway_accepts_neither_names_nor_another_split(site, start):
     assert await refusal_of(keep(patient="Erika Mustermann")) is Reason.MALFORMED
 
 
-@pytest.mark.heavy
 async def test_min_cases_counts_the_cohorts_patients(site, hub, start, make_update):
     await start()  # 9 training and 3 validation patients, whatever the trainer reports
     (await site.connect(min_cases=5)).cancel()
@@ -256,7 +250,6 @@ async def test_min_cases_counts_the_cohorts_patients(site, hub, start, make_upda
     assert (await site.submit(make_update(2), min_cases=10)).refusal.reason == Reason.TOO_FEW_CASES
 
 
-@pytest.mark.heavy
 async def test_no_mean_counts_more_cases_than_the_cohort_has(site, hub, start, make_update):
     await start()
     (await site.connect(site.hello(validation_cases=0))).cancel()
@@ -297,7 +290,6 @@ def keep_cohort(site, part, cases):
     return site.stub().KeepCohort(iter([chunk]), metadata=site.metadata())
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("names_patients", [False, True])
 @pytest.mark.parametrize(
     ("cases", "announced", "count", "min_cases", "released"),
@@ -346,7 +338,6 @@ async def test_the_slices_of_one_test_patient_do_not_pass_for_enough_patients(si
     assert {name: (mean.sum, mean.count) for name, mean in sent.items()} == {"dice": (pytest.approx(7), 10)}
 
 
-@pytest.mark.heavy
 async def test_a_studys_jobs_hold_out_the_same_scans_until_a_patient_withdraws(site, data, start):
     study = StudyScope(job=site.plan.job.uid, since=datetime.now(UTC))
     second, third = (JobIdentity(namespace="research", name=name, uid=f"uid-of-{name}") for name in ("second", "third"))

@@ -20,7 +20,6 @@ def weights(path):
     return np.concatenate([values.ravel() for _, values in sorted(read_tensors(path).items())])
 
 
-@pytest.mark.heavy
 def test_mixed_precision_on_a_cpu_gives_nearly_the_update_of_single_precision(tmp_path_factory):
     data = folders.brats(tmp_path_factory.mktemp("data"), 3)
     model = agent.create_model(plan_with(), tmp_path_factory.mktemp("model"))

@@ -86,7 +86,6 @@ BAD = {
 }
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("harm", "reason", "detail"), BAD.values(), ids=BAD.keys())
 def test_a_bad_case_is_skipped_and_counted_or_stops_the_site(harm, reason, detail, tmp_path, caplog):
     before = names(folders.brats(tmp_path, 6))
@@ -140,7 +139,6 @@ def unpack(root):
         path.unlink()
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("change", [add_axis, scale, turn, link, unpack])
 def test_harmless_differences_are_accepted(change, tmp_path):
     root = folders.brats(tmp_path / "data", 4)
@@ -435,7 +433,6 @@ FILE_NAMES = st.text(
 ).filter(lambda name: is_plain(name) and len(name.encode()) < 200)
 
 
-@pytest.mark.heavy
 @settings(max_examples=20)
 @given(names=st.lists(FILE_NAMES, min_size=4, max_size=4, unique_by=as_macos_compares))
 @example(names=["Müller, Anna", "van der Berg-Smith", "O'Neill 1961", "patient_17"])

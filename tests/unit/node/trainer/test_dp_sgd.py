@@ -114,7 +114,6 @@ def test_the_privacy_loss_of_one_step_with_all_patients_agrees_with_a_published_
     assert one.privacy_loss(1) == {"epsilon": pytest.approx(1.0, abs=0.01), "delta": 1e-5}
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("patients", "batch_size", "noise", "steps", "published"),
     [
@@ -138,7 +137,6 @@ def test_renyi_accounting_gives_published_values_and_ours_is_tighter(patients, b
     assert ours < renyi.get_epsilon(1e-5) < published
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("patients", "noise", "steps"), [(1000, 3.0, 600_000), (100, 20.0, 250_000)])
 def test_long_jobs_cost_what_the_central_limit_theorem_gives(patients, noise, steps):
     from opacus.accountants.analysis.gdp import compute_eps_poisson  # Bu et al., 2020
@@ -147,7 +145,6 @@ def test_long_jobs_cost_what_the_central_limit_theorem_gives(patients, noise, st
     assert limit <= dp_sgd(patients, 1, noiseMultiplier=noise).privacy_loss(steps)["epsilon"] < 1.01 * limit
 
 
-@pytest.mark.heavy
 def test_a_target_is_for_all_rounds_and_takes_more_noise_with_fewer_patients():
     few, many = (dp_sgd(count, 2, rounds=5, steps=4, targetEpsilon=4.0) for count in (8, 80))
     assert few.noise_multiplier > 2 * many.noise_multiplier
@@ -165,7 +162,6 @@ def test_batch_normalisation_is_refused_by_name(name):
     assert refused.value.reason is Reason.NETWORK_INVALID
 
 
-@pytest.mark.heavy
 def test_the_built_in_program_trains_on_patients_resumes_and_reports_what_was_spent(tmp_path):
     data = folders.brats(tmp_path / "data", 4)
     for index in range(4):

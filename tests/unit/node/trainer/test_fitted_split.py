@@ -92,7 +92,6 @@ def test_a_declared_split_keeps_its_patients(tmp_path):
     assert splits_of_task(root, plan_with()) == ["test"] * 3 + ["validation"] * 2 + ["training"] * 11
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("listed", [{"test": NAMES[:2]}, {"validation": NAMES[:2], "training": NAMES[2:14]}])
 def test_an_inspections_counts_give_the_sizes_of_a_declared_split(tmp_path, listed):
     root = nnunet(tmp_path, NAMES)

@@ -13,7 +13,6 @@ from fedward_protocol.reasons import RefusedError
 pytestmark = pytest.mark.torch
 
 
-@pytest.mark.heavy
 async def test_the_hub_gets_the_reason_and_no_details_before_a_script_starts(site, hub, tmp_path, monkeypatch):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "")
     monkeypatch.setenv("FEDWARD_GPUS", "1")

@@ -26,7 +26,6 @@ def model(tmp_path_factory):
     return agent.create_model(PLAN, tmp_path_factory.mktemp("model"))
 
 
-@pytest.mark.heavy
 def test_training_lowers_the_loss_and_raises_dice(data, model, tmp_path):
     progress = []
     cases, *rounds = agent.run(PLAN, data, model, tmp_path, [{}, {}, {}, {"trains": False}], progress.append)
@@ -49,7 +48,6 @@ def whole(data, model, tmp_path_factory):
     return (folder / "1.safetensors").read_bytes(), submitted | {"seconds": {}}
 
 
-@pytest.mark.heavy
 def test_an_update_of_a_fixed_size_keeps_its_direction_also_after_a_restart(whole, data, model, tmp_path):
     plan = PLAN.model_copy(update={"training": PLAN.training.model_copy(update={"update_rms": 0.5})})
     with pytest.raises((ConnectionError, RefusedError)):
@@ -65,7 +63,6 @@ def test_an_update_of_a_fixed_size_keeps_its_direction_also_after_a_restart(whol
     np.testing.assert_allclose(scaled - first, 0.5 * change / np.sqrt(np.mean(change**2)), atol=1e-5)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("step", [1, 5, 12])
 def test_a_program_killed_at_any_step_gives_the_same_weights_after_a_restart(step, whole, data, model, tmp_path):
     counts = {"train": 0, "evaluate": 0}
@@ -81,7 +78,6 @@ def test_a_program_killed_at_any_step_gives_the_same_weights_after_a_restart(ste
     assert counts["evaluate"] == 1, "the metrics were kept"
 
 
-@pytest.mark.heavy
 def test_a_damaged_checkpoint_and_one_of_another_model_are_not_used(whole, data, model, tmp_path):
     other = tmp_path / "other.safetensors"
     write_tensors(other, {name: values + 0.01 for name, values in read_tensors(model).items()})
@@ -93,7 +89,6 @@ def test_a_damaged_checkpoint_and_one_of_another_model_are_not_used(whole, data,
     assert (tmp_path / "1.safetensors").read_bytes() == whole[0]
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("stage", ["train", "evaluate"])
 def test_a_stopped_task_ends_at_the_next_step(stage, data, model, tmp_path):
     seen = []
@@ -107,7 +102,6 @@ def test_a_stopped_task_ends_at_the_next_step(stage, data, model, tmp_path):
     assert seen.count("train") < 100
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("training", "steps"),
     [
@@ -139,7 +133,6 @@ def test_voxels_that_nnunet_ignores_have_no_effect(tmp_path):
         assert (tmp_path / loss / "1.safetensors").read_bytes() == model.read_bytes()
 
 
-@pytest.mark.heavy
 def test_a_loss_that_is_not_finite_is_refused_with_a_hint(data, model, tmp_path):
     broken = tmp_path / "broken.safetensors"
     write_tensors(broken, {name: values * np.float32(1e38) for name, values in read_tensors(model).items()})
@@ -148,13 +141,11 @@ def test_a_loss_that_is_not_finite_is_refused_with_a_hint(data, model, tmp_path)
     assert refused.value.reason is Reason.TRAINING_FAILED
 
 
-@pytest.mark.heavy
 def test_the_first_model_depends_only_on_the_seed(model, tmp_path):
     again, other = (agent.create_model(folders.a_plan(seed=seed), tmp_path).read_bytes() for seed in (0, 1))
     assert again == model.read_bytes() != other
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("name", "args", "patch", "detail"),
     [
@@ -181,7 +172,6 @@ def test_a_network_is_checked_before_anything_is_trained(name, args, patch, deta
     assert refused.value.reason is Reason.NETWORK_INVALID
 
 
-@pytest.mark.heavy
 def test_examples_have_slices_with_every_region_and_no_name(data, model, tmp_path):
     out = tmp_path / "examples.npz"
     (tmp_path / "plan.json").write_bytes(PLAN.canonical())

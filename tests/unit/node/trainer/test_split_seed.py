@@ -1,6 +1,5 @@
 """`data.splitSeed` alone decides who is held out, so that trainings with several seeds share their test patients."""
 
-import pytest
 from tests.unit.imaging.datasets.sites import nnunet
 from tests.unit.node.factories import SITE, make_plan
 
@@ -28,7 +27,6 @@ def splits_by_every_way(folder, plan):
     return [[each.split for each in checked.cases], [split for _, split in surveyed], (own.validation, own.test)]
 
 
-@pytest.mark.heavy
 def test_the_split_seed_draws_the_split_that_the_same_job_seed_does(tmp_path):
     first, second = (splits_by_every_way(tmp_path, plan_with(seed)) for seed in (0, 1))
 

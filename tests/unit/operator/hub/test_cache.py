@@ -72,7 +72,6 @@ OFFERS = st.fixed_dictionaries(
 )
 
 
-@pytest.mark.heavy
 @given(st.text() | OFFERS)
 def test_any_offer_is_a_heartbeat_that_fits_into_the_status(offer):
     heartbeat = view_heartbeat(lease(offer), NOON)

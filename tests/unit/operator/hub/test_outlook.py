@@ -127,7 +127,6 @@ def test_the_table_equals_what_the_gateways_release(tmp_path, seed):
     assert bool(outlook.missed_quorum()) == (able < plan.rounds.quorum)
 
 
-@pytest.mark.heavy
 def test_a_classifiers_answers_are_as_sure_as_they_sound(tmp_path):
     random = Random(0)
     sites = [(count, round(count * random.uniform(0.1, 0.5))) for count in range(20, 220, 5)]
@@ -142,7 +141,6 @@ def test_a_classifiers_answers_are_as_sure_as_they_sound(tmp_path):
     assert outcomes["unlikely", True] < outcomes["unlikely", False]
 
 
-@pytest.mark.heavy
 def test_a_classifier_holds_out_only_groups_that_are_scored_and_its_table_says_which(tmp_path):
     answers = Counter()
     for seed in range(16):

@@ -91,7 +91,6 @@ def test_code_must_fit_into_kubernetes_objects():
 NAMES = st.lists(st.from_regex(r"[a-z]{1,8}", fullmatch=True), min_size=1, max_size=20, unique=True)
 
 
-@pytest.mark.heavy
 @given(NAMES, st.integers(1, 30) | st.integers(1, 100).map(lambda share: f"{share}%"), st.integers(1, 25))
 def test_a_quorum_is_reachable_and_never_below_what_the_job_asks_for(names, quorum, min_sites):
     try:

@@ -412,7 +412,6 @@ def facts(draw, recorded):
     return found
 
 
-@pytest.mark.heavy
 @given(st.data())
 def test_a_finished_job_never_changes_its_outcome_and_attempts_never_decrease(data):
     job, ended, attempt = SimulatedJob(), None, 0
@@ -431,7 +430,6 @@ def test_a_finished_job_never_changes_its_outcome_and_attempts_never_decrease(da
         assert job.decision.stage in (Stage.COMPLETED, Stage.FAILED) or ended is None
 
 
-@pytest.mark.heavy
 @given(st.data())
 def test_the_status_is_stable_without_changes(data):
     job = SimulatedJob()

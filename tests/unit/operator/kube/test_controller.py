@@ -59,7 +59,6 @@ async def working(workers=4):
         await asyncio.gather(task, return_exceptions=True)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("error", "result"),
     [

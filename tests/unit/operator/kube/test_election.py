@@ -139,7 +139,6 @@ async def test_a_standby_takes_over_within_65_seconds(dies_after, latency):
     assert server.spec["leaseTransitions"] == 1
 
 
-@pytest.mark.heavy
 @settings(max_examples=50)
 @given(
     trouble=st.sampled_from(["unavailable", "refuses", "hangs", "loses responses"]),
@@ -167,7 +166,6 @@ async def test_a_leader_that_cannot_renew_stops_before_another_starts(trouble, s
     assert won - began <= 70 + latency
 
 
-@pytest.mark.heavy
 @given(seed=st.integers(0, 10**6), slowest=st.floats(0, 60), outages=st.booleans())
 @simulated_time
 async def test_there_are_never_two_leaders(seed, slowest, outages):

@@ -89,7 +89,6 @@ def test_krum_breaks_ties_by_site_order():
     assert ready(rule, same).shares == [0.5, 0.5, 0, 0, 0]
 
 
-@pytest.mark.heavy
 @given(updates(), st.floats(0.1, 1000), st.data())
 def test_the_norm_clipped_mean_averages_updates_scaled_down_to_the_bound(rows, bound, data):
     weights = data.draw(st.lists(st.floats(0.5, 100), min_size=len(rows), max_size=len(rows)))
@@ -100,7 +99,6 @@ def test_the_norm_clipped_mean_averages_updates_scaled_down_to_the_bound(rows, b
     assert combined(rule, rows, weights) == close_to(np.average(clipped, axis=0, weights=weights), rows)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("rule", ALL_RULES, ids=lambda rule: rule.algorithm)
 @given(updates(), st.data())
 def test_shares_add_up_to_one(rule, rows, data):
@@ -111,7 +109,6 @@ def test_shares_add_up_to_one(rule, rows, data):
     assert min(shares) >= 0
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("rule", [MEDIAN, TrimmedMean(algorithm="TrimmedMean", trim=0.29)], ids=["median", "trimmed"])
 @given(rows=updates(7, 11), attack=st.floats(-(2.0**126), 2.0**126, width=32))
 def test_attackers_cannot_move_an_element_out_of_the_honest_range(rule, rows, attack):
@@ -142,7 +139,6 @@ def test_adaptive_optimizers_beat_fedavg_where_gradients_are_sparse():
     assert max(adaptive) < fedavg / 2
 
 
-@pytest.mark.heavy
 @given(hnp.arrays(np.float32, (7, 6), elements=st.floats(-1, 1, width=32)), st.floats(100, 2.0**100, width=32))
 def test_krum_never_chooses_a_far_attacker(rows, attack):
     rows[0], rows[3] = attack, -attack

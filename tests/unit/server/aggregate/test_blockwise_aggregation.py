@@ -160,7 +160,6 @@ def test_an_update_that_cannot_be_read_leaves_the_last_result_as_it_was(a_round)
     assert not list(a_round.path.glob("*.tmp"))
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("rule", ALL_RULES, ids=lambda rule: rule.algorithm)
 def test_memory_depends_on_neither_sites_nor_model(rule, tmp_path):
     elements = 1_000_000

@@ -59,7 +59,6 @@ def test_a_sites_metrics_are_those_of_its_last_closed_round():
     assert job.sample("site_metric", site="east", metric="dice") == pytest.approx(0.3)
 
 
-@pytest.mark.heavy
 def test_the_number_of_metric_names_is_limited():
     job = SimulatedJob(rounds=70).start()
     shown = set()

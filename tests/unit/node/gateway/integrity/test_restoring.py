@@ -308,7 +308,6 @@ async def test_only_jobs_under_a_budget_wait_for_a_renamed_data_set(site, pod):
     assert site.audit.of("policy") == [policy("liver"), policy("brats")]
 
 
-@pytest.mark.heavy
 async def test_settling_gives_the_epsilon_that_real_updates_were_charged(make_site, make_update, tmp_path):
     noise = GaussianNoise(name="gaussianNoise", max_norm=1.0, multiplier=5.0)
     site = await make_site(filters=(noise,), budget=Budget(epsilon=10, delta=1e-7))

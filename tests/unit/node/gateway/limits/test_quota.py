@@ -1,6 +1,5 @@
 """A hub gets no more updates and validations than the plan shows."""
 
-import pytest
 from tests.unit.node.factories import make_plan
 
 from fedward_protocol.plan import Evaluation
@@ -21,7 +20,6 @@ async def test_updates_end_with_the_plans_rounds_but_can_be_repeated(site, hub, 
     assert (await site.submit(restored, attempt=2)).HasField("receipt")
 
 
-@pytest.mark.heavy
 async def test_a_round_cannot_be_trained_again_without_end(site, hub, make_update):
     await site.connect()
     replies = [await site.submit(make_update(seed)) for seed in (*range(17), 0)]

@@ -53,7 +53,6 @@ def possible(matrix, known, cell):
     return [round(abs(each.fun)) for each in solved]
 
 
-@pytest.mark.heavy
 def test_no_small_cell_follows_by_subtraction_unless_it_did_without_the_matrix():
     random = np.random.default_rng(0)
     partly_released = 0

@@ -78,7 +78,6 @@ def figures(site, sites, scores, regions):
         yield each.subgroup, "south" in each.sites
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     "regions", [["tumour"], ["cyst", "liver"], ["cyst", "liver", "tumour"], ["et", "tc", "wt"], []]
 )

@@ -82,7 +82,6 @@ def updates(draw, elements=finite):
     }
 
 
-@pytest.mark.heavy
 @settings(max_examples=50)
 @given(update=updates(), bound=st.floats(1e-6, 1e6))
 def test_the_norm_never_exceeds_its_bound(update, bound):
@@ -99,7 +98,6 @@ def test_clipping_keeps_the_direction_over_all_tensors_together():
     assert np.allclose(left * norm(flat(update)), flat(update), rtol=1e-5)
 
 
-@pytest.mark.heavy
 @settings(max_examples=50)
 @given(update=updates(st.sampled_from([0.0, -0.0, 1.0, -1.0, 2.0, -2.0, 1e-45, -3e38])), keep=st.floats(0.01, 1.0))
 def test_exactly_the_share_with_the_largest_magnitudes_is_released(update, keep):
@@ -173,7 +171,6 @@ def select_as_in_the_paper(weights, rule, count, generator):
     return released
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(
     "options", [{"epsilon1": 3.0, "epsilon2": 4.0}, {"epsilon1": 4.0, "epsilon2": 8.0, "threshold": 1.0}]
 )

@@ -198,7 +198,6 @@ async def test_answers_are_repeated_after_a_restart(opened):
     )
 
 
-@pytest.mark.heavy
 async def test_a_resumed_job_repeats_its_last_round_only_with_the_same_sites(opened):
     everyone = await opened.sum(SITES)
     opened.attempt = 2
@@ -343,7 +342,6 @@ async def test_a_site_that_sends_an_invalid_key_is_named(opened):
         await opened.ask(SITE, Step.SHARE_KEYS, {**posts, "north": keys.SerializeToString()})
 
 
-@pytest.mark.heavy
 async def test_of_two_updates_under_the_same_masks_only_the_first_is_sent(site, hub, make_update, tmp_path, model):
     opened = Round(tmp_path / "others", hub.authority)
     opened.model, opened.sites[SITE], site.plan = model[0], Connected(hub), opened.plan
@@ -368,7 +366,6 @@ async def test_of_two_updates_under_the_same_masks_only_the_first_is_sent(site, 
     assert tuple(record["masked_with"]) == SITES
 
 
-@pytest.mark.heavy
 async def test_a_masked_update_that_a_power_cut_damaged_is_made_again_from_the_same_update_only(
     site, hub, make_update, tmp_path, model
 ):

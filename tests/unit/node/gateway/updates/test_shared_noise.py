@@ -88,7 +88,6 @@ async def test_a_gateway_takes_no_part_where_noise_could_be_removed(opened, sett
         await opened.agree()
 
 
-@pytest.mark.heavy
 async def test_a_round_is_repeated_only_with_the_same_noise(site, hub, make_update, opened, model):
     opened.model, opened.sites[SITE], site.plan = model[0], Connected(hub), opened.plan
     replies = []

@@ -98,7 +98,6 @@ def damage(path):
         os.truncate(path, 1000)
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize("change", [lambda _: None, damage, Path.unlink], ids=["files stay", "damaged", "lost"])
 async def test_a_repeated_update_has_the_same_noise_and_is_charged_once(
     make_private, hub, make_update, tmp_path, change
