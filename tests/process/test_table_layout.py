@@ -8,7 +8,6 @@ from tests import releases
 from tests.process.in_process import fedward
 from tests.unit.cli.scans import write_site
 
-
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
 
 SETTINGS = (
