@@ -69,9 +69,11 @@ test-all:       ## everything, as before a release; takes hours (Debian, as root
 	@$(MAKE) --no-print-directory -j 1 nodes kube demo test process cluster extended e2e release-suites
 release-suites: setup ## all that .ci/run leaves out, in two lanes, with each suite's time (root; after `make kube nodes`)
 	@scripts/release_suites.sh
-times: setup    ## record what each test file costs, in tests/times.csv (after `make kube nodes`)
-	@rm -rf $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/releases/written
-	@FEDWARD_TEST_STRICT=1 $(MAKE) --no-print-directory -j 1 first-stage process extended
+times: setup    ## record what each test file costs, in tests/times.csv (Linux; after `make kube nodes`)
+	@[ -r /proc/stat ] || { echo "error: only Linux shows the CPU time of the tests' servers" >&2; exit 1; }
+	@[ -d "$$FEDWARD_TEST_DATA" ] || { echo "error: set FEDWARD_TEST_DATA, or skipped tests would look cheap" >&2; exit 1; }
+	@kept=$$(mktemp -d) && trap 'rm -rf "$$kept"' EXIT && \
+	  FEDWARD_TEST_KEPT=$$kept FEDWARD_TEST_STRICT=1 $(MAKE) --no-print-directory -j 1 first-stage process extended
 	@$(BIN)/python -m tests.stages
 
 static: setup

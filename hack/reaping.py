@@ -3,8 +3,12 @@
 import functools
 import subprocess
 import sys
+import threading
 
 from fedward_cli.local import reaper
+
+_LOCK = threading.Lock()
+"""Clusters start in threads, and only one of them may start the reaper."""
 
 
 @functools.cache
@@ -20,11 +24,16 @@ def _reaper() -> subprocess.Popen[bytes]:
     )
 
 
+def _send(line: str) -> None:
+    with _LOCK:
+        _reaper().stdin.write(f"{line}\n".encode())
+
+
 def register(group: int) -> None:
     """End a process group with this process."""
-    _reaper().stdin.write(f"+{group}\n".encode())
+    _send(f"+{group}")
 
 
 def unregister(group: int) -> None:
     """Leave a process group alone, because it has ended or is meant to keep running."""
-    _reaper().stdin.write(f"-{group}\n".encode())
+    _send(f"-{group}")

@@ -1,15 +1,17 @@
 """A plugin for pytest that keeps what a release has written, so that it need not train again in every test run.
 
 A run folder contains absolute paths. So such a test does not work in `tmp_path`, but always in the same folder,
-beside the unpacked releases.
+beside the unpacked releases. FEDWARD_TEST_KEPT names another place, with which `make times` measures a first run.
 """
 
 import fcntl
 import hashlib
 import inspect
+import os
 import shutil
 import sys
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 from hack.releases import ROOT, cache_folder
@@ -49,7 +51,8 @@ class Kept:
 @contextmanager
 def kept_folder(name):
     """Yield the folder of this name, once no other worker or checkout uses it."""
-    home = cache_folder() / "written" / hashlib.sha256(name.encode()).hexdigest()[:12]
+    root = Path(os.environ.get("FEDWARD_TEST_KEPT") or cache_folder() / "written")
+    home = root / hashlib.sha256(name.encode()).hexdigest()[:12]
     home.mkdir(parents=True, exist_ok=True)
     with (home / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -30,7 +30,7 @@ AT_HUB = (*AT_SITE, "aggregator", "ingress-proxy")
 
 
 def released_images(folder):
-    """Build the release's code with its own Dockerfiles. Today's locks save downloading torch a second time."""
+    """Build the release's code with its own Dockerfiles. With today's locks, it shares the tutorial's torch."""
     tree = shutil.copytree(releases.unpacked(RELEASE), folder / RELEASE, symlinks=True)
     shutil.copytree(ROOT / "scripts/requirements", tree / "scripts/requirements", dirs_exist_ok=True)
     cache = releases.unpacked(RELEASE).with_name(f"{RELEASE}-cache")
