@@ -52,6 +52,40 @@ def test_a_baseline_is_selected_like_the_federations_model_and_has_no_noise(tmp_
     assert {site: metrics["error"]["sum"] for site, metrics in found["sites"].items()} == errors
 
 
+OPTING_OUT_PROGRAM = """
+import numpy as np
+import fedward
+
+model = {"uses": np.zeros(1, "f4")}
+federation = fedward.connect(model, training_cases=1, validation_cases=1)
+opt_outs = fedward.job().folders[-1] / "opt-out.txt"
+has_patient = not opt_outs.exists()
+for task in federation:
+    task.load(model)
+    uses = float(model["uses"][0])
+    opt_outs.write_text("P1")
+    model["uses"] += has_patient
+    task.submit(model, 1, {"uses": uses})
+"""
+"""Its model counts the rounds with a patient of the last site, who opts out in the first."""
+
+
+def test_a_pooled_baseline_follows_an_opt_out_from_the_next_round(tmp_path):
+    plan = a_plan(
+        model={"script": {"files": {"train.py": OPTING_OUT_PROGRAM}}},
+        rounds={"count": 3, "quorum": 1, "deadlineS": 60, "graceS": 0},
+        evaluation={"metric": "uses"},
+    )
+    create_first_model(plan, tmp_path / "initial.safetensors")
+    data = {site: tmp_path / site for site in ("north", "south")}
+    for folder in data.values():
+        folder.mkdir()
+
+    compare_with_baselines(plan, tmp_path / "initial.safetensors", data, tmp_path / "out.json")
+
+    assert json.loads((tmp_path / "out.json").read_text())["sites"]["south"]["uses"]["sum"] == 1
+
+
 def test_a_run_of_a_script_warns_that_it_gets_no_baselines(tmp_path):
     lines = []
     stop = threading.Event()

@@ -10,6 +10,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -25,6 +26,7 @@ from fedward_node.trainer.downloads import download
 from fedward_node.trainer.evaluations import Evaluations, gains
 from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.handover import Handover
+from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task, UpdateFormat
 from fedward_node.trainer.session import (
     BACKOFF,
@@ -37,6 +39,7 @@ from fedward_node.trainer.session import (
     explain,
 )
 from fedward_node.trainer.state import State
+from fedward_node.trainer.task_runner import TaskRunner
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING, Throughput
 from fedward_node.trainer.throughput import WINDOW_S as WINDOW_S
 from fedward_protocol import job_token, logs
@@ -137,8 +140,15 @@ class Agent:
         has_channels = self._plan.model.is_built_in and len(self._plan.data.modalities) > 1
         self._handover = Handover(gateway, assignment.state, backoff, assignment.data if has_channels else None)
         self._cohort: CohortKeeper | None = None
-        if assignment.data is not None:
+        if assignment.data is None:
+            self._runner = TaskRunner(OptOutWatcher().has_changed)
+        else:
             self._cohort = CohortKeeper(gateway, self._plan, assignment.data, assignment.state, assignment.job_token)
+            report = partial(self._retry, self._cohort.report)
+            abandon = partial(self._retry, self._cohort.abandon)
+            self._runner = TaskRunner(self._cohort.has_new_opt_outs, report, abandon)
+        # An earlier trainer's test counts only if the dataset lists no opt-outs, because they may be newer than it.
+        self._revision_of_test = 0
         self._throughput = Throughput()
         self._gpu = GpuUsage()
         self._absence_s = assignment.absence_s
@@ -195,7 +205,7 @@ class Agent:
             await self._retry(self._cohort.fetch)
         reporting = asyncio.create_task(self._report_preparation())
         try:
-            return await self._read_data()
+            return await self._runner.start(self._program)
         finally:
             await _cancel(reporting)
 
@@ -217,21 +227,6 @@ class Agent:
         finally:
             self._activity.end()
             await _cancel(connection)
-
-    async def _read_data(self) -> Cases:
-        """Start the training program, wait until it has read the dataset, and return the cases that it reports.
-
-        If the job keeps a cohort, that is then sent to the gateway.
-        """
-        try:
-            cases = await self._program.start()
-        except RefusedError:
-            if self._cohort is not None:
-                await self._retry(self._cohort.abandon)
-            raise
-        if self._cohort is not None:
-            await self._retry(self._cohort.report)
-        return cases
 
     def _open_session(self, cases: Cases, planned_epsilon: float = 0.0, *, is_preparing: bool = False) -> Session:
         hello = pb.Hello(
@@ -365,7 +360,7 @@ class Agent:
         model = await self._fetch(instruction.model, instruction.round)
         fetch_s = time.monotonic() - started
         is_sample = self._plan.compares_on_samples
-        known = self._state.evaluation(instruction.model.digest, is_sample=is_sample)
+        known = await self._stored_evaluation(instruction.model, is_sample)
         draft = self._state.trained_path
         self._state.forget_update(instruction.round)
         evaluates = instruction.evaluate and known is None
@@ -418,7 +413,7 @@ class Agent:
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
-        if known := self._state.evaluation(ref.digest, is_sample=instruction.sample):
+        if known := await self._stored_evaluation(ref, instruction.sample):
             return known
         model = await self._fetch(ref, ref.round)
         task = Task(ref.round, model, None, evaluates=True, contributed_round=self._contributed_round(instruction))
@@ -426,19 +421,37 @@ class Agent:
         return await self._store_evaluation(ref, result, instruction.sample)
 
     async def _test(self, instruction: pb.Evaluate) -> pb.Evaluation:
+        """Return the test of a model, computed again until no opt-out is newer than it."""
         ref = instruction.model
-        test = self._evaluations.test(ref.digest)
-        if test is None:
-            model = await self._fetch(ref, ref.round)
-            contributed = self._contributed_round(instruction)
-            result = await self._run(Task(ref.round, model, None, True, contributed, tests=True))
-            test = await asyncio.to_thread(
-                self._evaluations.summarise, ref, result, is_test=True, thresholds=instruction.thresholds
-            )
-            self._evaluations.store_test(test)
-        if self._plan.evaluation.train_alone and instruction.HasField("initial") and not test.summaries.gains:
-            await self._add_gains(test, instruction.initial)
+        test = self._evaluations.test(ref.digest) if self._is_test_current() else None
+        while True:
+            if test is None:
+                test = await self._compute_test(instruction)
+            if self._plan.evaluation.train_alone and instruction.HasField("initial") and not test.summaries.gains:
+                await self._add_gains(test, instruction.initial)
+            await self._runner.follow_opt_outs(self._program)
+            if self._is_test_current():
+                return test
+            _log.info("the opt-outs have changed since the test, so it is computed again")
+            test = None
+
+    async def _compute_test(self, instruction: pb.Evaluate) -> pb.Evaluation:
+        ref = instruction.model
+        model = await self._fetch(ref, ref.round)
+        contributed = self._contributed_round(instruction)
+        result = await self._run(Task(ref.round, model, None, True, contributed, tests=True))
+        test = await asyncio.to_thread(
+            self._evaluations.summarise, ref, result, is_test=True, thresholds=instruction.thresholds
+        )
+        self._evaluations.store_test(test)
+        self._revision_of_test = self._opt_out_revision()
         return test
+
+    def _is_test_current(self) -> bool:
+        return self._revision_of_test == self._opt_out_revision()
+
+    def _opt_out_revision(self) -> int:
+        return self._cohort.opt_out_revision if self._cohort is not None else 0
 
     async def _add_gains(self, test: pb.Evaluation, initial: pb.ModelRef) -> None:
         federated = self._evaluations.scores(test.model_digest, "test")
@@ -447,7 +460,11 @@ class Agent:
             return
         model = await self._fetch(initial, test.round)
         self._report(test.round, "evaluate")
-        if alone := await train_alone(self._program, self._plan, model, self._folder, lambda _: self._activity.note()):
+        alone = await train_alone(
+            self._program, self._plan, model, self._folder, lambda _: self._activity.note(), self._runner
+        )
+        # Storing an outdated test would bring back scores that the opt-out has erased.
+        if alone and self._is_test_current():
             found = await asyncio.to_thread(gains, federated, alone, test.metrics, self._program.min_cases)
             test.summaries.MergeFrom(Summaries(gains=found).message())
             self._evaluations.store_test(test)
@@ -457,6 +474,13 @@ class Agent:
             return instruction.contributed_round
         # Hubs of earlier releases do not send it, but with a full quorum every site was part of every round.
         return instruction.model.round if self._plan.rounds.quorum == len(self._plan.sites) else 0
+
+    async def _stored_evaluation(self, ref: pb.ModelRef, is_sample: bool) -> pb.Evaluation | None:
+        """Return the stored validation of a model, unless one of its patients has opted out since."""
+        if self._state.evaluation(ref.digest, is_sample=is_sample) is None:
+            return None
+        await self._runner.follow_opt_outs(self._program)  # this may erase it
+        return self._state.evaluation(ref.digest, is_sample=is_sample)
 
     async def _store_evaluation(self, ref: pb.ModelRef, result: Result, is_sample: bool) -> pb.Evaluation:
         evaluation = await asyncio.to_thread(self._evaluations.summarise, ref, result, is_sample=is_sample)
@@ -472,14 +496,7 @@ class Agent:
             self._report(task.round, progress.stage, progress.fraction, progress.loss)
 
         self._report(task.round, "evaluate" if task.evaluates else "train")
-        if self._cohort is not None and await self._cohort.has_new_opt_outs():
-            _log.info("the opt-outs have changed, so the program reads the data again")
-            await self._program.close(finished=False)
-            await self._read_data()
-        result = await self._program.run(task, report)
-        if self._cohort is not None:
-            await self._retry(self._cohort.report)
-        return result
+        return await self._runner.run(self._program, task, report)
 
     async def _fetch(self, ref: pb.ModelRef, round_number: int) -> Path:
         path = self._state.model_path(ref.digest)

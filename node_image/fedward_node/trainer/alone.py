@@ -10,10 +10,11 @@ from pathlib import Path
 
 from fedward.scores import CaseScores
 from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task
+from fedward_node.trainer.task_runner import TaskRunner
 from fedward_protocol.classifier import fallback_round
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import FedAvgM, Plan
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.overall import is_gain, is_kept
 
 _log = logging.getLogger(__name__)
@@ -33,17 +34,23 @@ class _Progress:
     without_gain: int = 0
 
     def take_score(self, result: Result, plan: Plan) -> None:
-        total, count = result.metrics.get(plan.evaluation.metric, (0.0, 0))
-        if not count:
+        score = _score_of(result, plan)
+        if score is None:
             return
-        # Stored with the sign that makes a higher score better.
-        score = (-total if plan.evaluation.direction == "minimize" else total) / count
         self.without_gain = 0 if is_gain(score, self.best_score, "maximize") else self.without_gain + 1
         if is_kept(score, self.best_score, "maximize"):
             self.best_round = self.trained
             self.best_score = score
         if plan.rounds.patience is not None and self.without_gain >= plan.rounds.patience:
             self.last_round = self.trained + 1
+
+
+def _score_of(result: Result, plan: Plan) -> float | None:
+    """Return the score that selects the model, with the sign that makes a higher one better."""
+    total, count = result.metrics.get(plan.evaluation.metric, (0.0, 0))
+    if not count:
+        return None
+    return (-total if plan.evaluation.direction == "minimize" else total) / count
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +85,7 @@ async def train_alone(
     initial: Path,
     state: Path,
     report: Callable[[Progress], None] = lambda _: None,
+    runner: TaskRunner | None = None,
 ) -> CaseScores | None:
     """Train the job's rounds on this site's cases, and test the best model; None if the program fails.
 
@@ -87,15 +95,22 @@ async def train_alone(
         initial: the job's first model.
         state: the trainer's state folder.
         report: receives the program's progress.
+        runner: runs the tasks, and keeps the job's cohort. By default, only the opt-outs are followed.
+
+    Raises:
+        RefusedError: HELD_OUT_CHANGED, if the approval of the job's study no longer covers the job's patients.
     """
     folder = state / plan.digest().hex()[:16] / "alone"
     await federated.close(finished=True)
     program = federated.another(plan_without_federation(plan), folder / "program")
+    runner = runner or TaskRunner.without_cohort(program)
     try:
-        best = await train_and_select(program, plan, initial, folder, report)
+        best = await train_and_select(program, plan, initial, folder, report, runner)
         test = Task(best.round, best.model, None, evaluates=True, tests=True)
-        return (await program.run(test, report)).scores
+        return (await runner.run(program, test, report)).scores
     except RefusedError as refused:
+        if refused.reason is Reason.HELD_OUT_CHANGED:
+            raise  # the federation's test must wait for a person too
         _log.error("training alone has failed, so the test has no comparison: %s", refused)
         return None
     finally:
@@ -108,34 +123,49 @@ async def train_and_select(
     initial: Path,
     folder: Path,
     report: Callable[[Progress], None] = lambda _: None,
+    runner: TaskRunner | None = None,
 ) -> Selected:
     """Train the job's rounds, and select a model on the program's validation cases as the hub would.
 
-    A call with the `folder` of an interrupted one continues after its last round.
+    A call with the `folder` of an interrupted one continues after its last round. The other arguments are those of
+    `train_alone`.
     """
+    runner = runner or TaskRunner.without_cohort(program)
 
     def model(round_number: int) -> Path:
         return folder / f"{round_number}.safetensors" if round_number else initial
 
     async def run(task: Task) -> Result:
-        return await program.run(replace(task, scores_sample=plan.compares_on_samples), report)
+        return await runner.run(program, replace(task, scores_sample=plan.compares_on_samples), report)
 
     record = folder / "progress.json"
     progress = _Progress(**json.loads(record.read_text())) if record.exists() else _Progress(plan.rounds.count)
+    restarts_at_best: int | None = None  # unknown for an interrupted call, whose patients may have left since
+
+    async def take_score(result: Result) -> None:
+        nonlocal restarts_at_best
+        is_outdated = restarts_at_best != runner.restarts
+        restarts_at_best = runner.restarts
+        if is_outdated and progress.best_round is not None and progress.best_score is not None:
+            # Two models can be compared only on the same patients.
+            again = Task(progress.best_round, model(progress.best_round), None, evaluates=True)
+            progress.best_score = _score_of(await run(again), plan)
+        progress.take_score(result, plan)
+
     train_s = 0.0
     while (done := progress.trained) < progress.last_round:
         evaluates = plan.validates(done)
         result = await run(Task(done + 1, model(done), model(done + 1), evaluates))
         train_s += result.train_s
         if evaluates:
-            progress.take_score(result, plan)
+            await take_score(result)
         progress.trained += 1
         if progress.best_score is None and progress.trained == fallback_round(plan):
             progress.best_round = progress.trained
         write_file(record, json.dumps(asdict(progress)))
         _keep_models(folder, model(progress.trained), model(progress.best_round or 0))
         _log.info("trained round %d of %d alone", progress.trained, progress.last_round)
-    progress.take_score(await run(Task(done, model(done), None, evaluates=True)), plan)
+    await take_score(await run(Task(done, model(done), None, evaluates=True)))
     best = done if progress.best_round is None else progress.best_round
     return Selected(best, model(best), train_s)
 

@@ -10,7 +10,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from fedward_node.trainer.alone import plan_without_federation, train_and_select
+from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_node.trainer.program import ProgramProcess, Result, Task
+from fedward_node.trainer.task_runner import TaskRunner
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 
@@ -41,14 +43,14 @@ def compare_with_baselines(plan: Plan, model: Path, data: Mapping[str, Path], ou
 
 async def _compare(plan: Plan, initial: Path, data: Mapping[str, Path], folder: Path) -> dict[str, object]:
     results: dict[str, Result] = {}
-    async with _program(plan, list(data.values()), folder / "state") as program:
-        best = await train_and_select(program, plan, initial, folder)
+    async with _program(plan, list(data.values()), folder / "state") as (program, runner):
+        best = await train_and_select(program, plan, initial, folder, runner=runner)
         evaluation = Task(best.round, best.model, None, evaluates=True)
         if len(data) == 1:  # this process has the site's cases already
-            results[next(iter(data))] = await program.run(evaluation, lambda _: None)
+            results[next(iter(data))] = await runner.run(program, evaluation, lambda _: None)
     for site in sorted(data.keys() - results.keys()):
-        async with _program(plan, [data[site]], folder / "sites" / site) as program:
-            results[site] = await program.run(evaluation, lambda _: None)
+        async with _program(plan, [data[site]], folder / "sites" / site) as (program, runner):
+            results[site] = await runner.run(program, evaluation, lambda _: None)
     sites = {
         site: {name: {"sum": total, "count": count} for name, (total, count) in result.metrics.items()}
         for site, result in results.items()
@@ -57,12 +59,17 @@ async def _compare(plan: Plan, initial: Path, data: Mapping[str, Path], folder: 
 
 
 @asynccontextmanager
-async def _program(plan: Plan, folders: Sequence[Path], state: Path) -> AsyncIterator[ProgramProcess]:
+async def _program(
+    plan: Plan, folders: Sequence[Path], state: Path
+) -> AsyncIterator[tuple[ProgramProcess, TaskRunner]]:
     program = ProgramProcess(plan, "baseline", folders, state)
+    opt_outs = OptOutWatcher(*folders)
+    await opt_outs.has_changed()  # the program reads the same lists when it starts
+    runner = TaskRunner(opt_outs.has_changed)
     is_finished = False
     try:
-        await program.start()
-        yield program
+        await runner.start(program)
+        yield program, runner
         is_finished = True
     finally:
         await program.close(finished=is_finished)

@@ -6,7 +6,6 @@ import asyncio
 import logging
 import os
 import secrets
-import time
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
@@ -14,20 +13,14 @@ from pathlib import Path
 import grpc
 
 from fedward_node.trainer.erasure import copies_at_rest, copies_of_results
+from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_node.trainer.session import GatewayClient, explain
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
 from fedward_protocol.datasets.enrolment import CohortFolder, listed_patients
 from fedward_protocol.datasets.erasure import Selection
-from fedward_protocol.datasets.opt_outs import OptOuts, read_opt_outs
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-
-_SHARE_OF_SEARCHING = 0.02
-"""The share of time spent searching the whole dataset for opt-out lists.
-
-A large tree takes seconds, so only the top folder and the known lists are read before every task.
-"""
 
 _log = logging.getLogger(__name__)
 
@@ -52,9 +45,13 @@ class CohortKeeper:
         self._folder = CohortFolder.of_trainer(state)
         self._site_key = job_token.with_name(KEY_FILE)
         self._is_durable = self._site_key.exists()
-        self._opt_outs = OptOuts()
-        self._next_search = 0.0
+        self._opt_outs = OptOutWatcher(data)
         self._reported = b""
+
+    @property
+    def opt_out_revision(self) -> int:
+        """How often the opt-outs have changed; 0 only while this trainer has found none."""
+        return self._opt_outs.revision
 
     async def fetch(self, token: bytes) -> None:
         """Fetch the cohort from the gateway and write it, with its key, for the training program to read at its start.
@@ -63,7 +60,7 @@ class CohortKeeper:
             RefusedError: the cohort was fixed with another key, or the opt-outs cannot be read.
         """
         folder = self._folder
-        self._opt_outs = await asyncio.to_thread(self._read_opt_outs)
+        await self._opt_outs.has_changed()  # the program reads the same lists when it starts
         write_file(folder.data, os.fsencode(self._data.resolve()))
         folder.found.unlink(missing_ok=True)
         cohort = await self._read_from_gateway(token) if self._is_durable else None
@@ -143,11 +140,11 @@ class CohortKeeper:
         Raises:
             RefusedError: the opt-outs cannot be read.
         """
-        before, self._opt_outs = self._opt_outs, await asyncio.to_thread(self._read_opt_outs)
+        has_changed = await self._opt_outs.has_changed()
         follows_opt_outs = bool(self._reported) or self._plan.model.bundle is not None
         if self._opt_outs.lines and not follows_opt_outs:
             _log.warning("the dataset lists opt-outs, but this program uses neither federation.cases() nor split()")
-        return follows_opt_outs and self._opt_outs.lines != before.lines
+        return follows_opt_outs and has_changed
 
     async def _send(self, token: bytes, cohort: bytes) -> RefusedError | None:
         """Send the cohort to the gateway. HELD_OUT_CHANGED is returned, so that the caller can finish an erasure."""
@@ -173,14 +170,6 @@ class CohortKeeper:
     def _erase(self, cohort: Cohort, patients: Collection[str]) -> None:
         for copy in copies_of_results(self._state, Selection(self._folder.key.read_bytes(), cohort, patients)):
             copy.erase()
-
-    def _read_opt_outs(self) -> OptOuts:
-        started = time.monotonic()
-        if started < self._next_search:
-            return read_opt_outs(self._data, known=self._opt_outs.files)
-        found = read_opt_outs(self._data)
-        self._next_search = started + (time.monotonic() - started) / _SHARE_OF_SEARCHING
-        return found
 
     async def _read_from_gateway(self, token: bytes) -> Cohort | None:
         ancestors = [each.job.uid for each in self._plan.ancestors]

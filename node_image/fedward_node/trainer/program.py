@@ -188,6 +188,11 @@ class ProgramProcess:
         self._number = 0
 
     @property
+    def folders(self) -> Sequence[Path]:
+        """The datasets' folders."""
+        return self._job.folders
+
+    @property
     def min_cases(self) -> int:
         """The `minCases` of the hospital's policy."""
         return self._job.min_cases
@@ -209,7 +214,7 @@ class ProgramProcess:
         return await self._until_final(self._start)
 
     async def run(self, task: Task, report: Callable[[Progress], None]) -> Result:
-        """Run a task, and repeat it if the program crashes."""
+        """Run a task, and repeat it if the program crashes. Call it through `TaskRunner`, which follows opt-outs."""
 
         async def attempt() -> Result:
             await self._start()  # an earlier task may have been cancelled while the program started again

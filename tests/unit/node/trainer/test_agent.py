@@ -18,6 +18,7 @@ from fedward_node.trainer.agent import Assignment, encode_difference, take_part
 from fedward_node.trainer.program import Cases, Progress, Result
 from fedward_node.trainer.session import SILENCE_S, GatewayClient
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, Enrolment
 from fedward_protocol.job_token import PatientBudget
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import DifferentialPrivacy, NormClip, Training
@@ -79,11 +80,11 @@ async def start(tmp_path, program):
     """Start agents at a site; the test's end kills them."""
     agents = []
 
-    def start(site, program=program, absence_s=900, **fields):
+    def start(site, program=program, absence_s=900, data=None, **fields):
         path, ca = tmp_path / "job-token", site.folder / "tls/ca.crt"
         path.write_bytes(site.envelope(**fields))
         assignment = Assignment(
-            site.plan, path, tmp_path / "trainer", f"127.0.0.1:{site.port}", ca, absence_s=absence_s
+            site.plan, path, tmp_path / "trainer", f"127.0.0.1:{site.port}", ca, data, absence_s=absence_s
         )
         agents.append(asyncio.create_task(take_part(assignment, program, Backoff(0.001, 0.001))))
         return agents[-1]
@@ -243,6 +244,54 @@ async def test_an_evaluation_is_sent_again_but_not_repeated_after_a_restart_of_t
     await hub.start()
     assert await hub.receive("evaluation") == first
     assert program.evaluated == 1
+
+
+class CountPatients(AddOne):
+    """Reads four validation and four test patients when it starts, and gives their number as the count of its score."""
+
+    def __init__(self, data):
+        super().__init__()
+        self.data = data
+        self.opting_out = None
+
+    async def start(self):
+        listed = [Candidate(f"{part}{n}", f"{part}{n}", part) for part in ("validation", "test") for n in range(4)]
+        self.parts = Enrolment(self.data, has_test=True, is_external=False).place(listed)
+        return await super().start()
+
+    async def run(self, task, report):
+        if self.opting_out:
+            (self.data / "opt-out.txt").write_text(self.opting_out)
+        return Result(0, {"dice": (1.0, self.parts.count("test" if task.tests else "validation"))})
+
+
+@pytest.fixture
+def counting(site, tmp_path, monkeypatch):
+    site.plan = site.plan.model_copy(update={"data": site.plan.data.model_copy(update={"test_fraction": 0.2})})
+    monkeypatch.setenv(VARIABLE, str(CohortFolder.of_trainer(tmp_path / "trainer").path))
+    (tmp_path / "data").mkdir()
+    return CountPatients(tmp_path / "data")
+
+
+async def test_a_test_is_computed_again_if_a_patient_opts_out_while_it_runs(site, hub, start, evaluate, counting):
+    evaluate.evaluate.test = True
+    hub.instruction = evaluate
+    counting.opting_out = "test1"
+    start(site, counting, data=counting.data)
+    assert (await hub.receive("evaluation")).metrics["dice"].count == 3
+
+
+@pytest.mark.parametrize("part", ["validation", "test"])
+async def test_stored_scores_are_not_sent_again_after_an_opt_out(site, hub, start, evaluate, counting, part):
+    evaluate.evaluate.test = part == "test"
+    hub.instruction = evaluate
+    start(site, counting, data=counting.data)
+    assert (await hub.receive("evaluation")).metrics["dice"].count == 4
+    (counting.data / "opt-out.txt").write_text(f"{part}1")
+    await hub.stop()
+    await hub.start()
+    # Without the site's key, the gateway has no cohort, and so does not withhold the second score.
+    assert (await hub.receive("evaluation")).metrics["dice"].count == 3
 
 
 async def test_an_agent_reconnects_to_a_restarted_gateway(site, hub, start, evaluate):
