@@ -126,8 +126,9 @@ def risks(account: Account) -> Iterator[str]:
         change = "one opt-out, or in their subgroups" if account.sends_subgroups else "one opt-out"
         yield (
             "Scores are sent without noise, so a specially crafted model can single out a validation or test patient "
-            f"and reveal their {facts}. So can comparing two jobs that differ by {change}. Neither a minimum group "
-            f"size (minCases) nor a privacy budget prevents this{remedy}."
+            f"and reveal their {facts}. So can comparing two jobs that differ by {change}. Even with the same "
+            "patients, two jobs can reveal one patient's score. Neither a minimum group size (minCases) nor a privacy "
+            f"budget prevents this{remedy}."
         )
     yield from _flaws(account)
     if account.declares_patients is False:

@@ -69,10 +69,10 @@ def _covered(account: Account, last_day: str, has_terms_of_0_9: bool) -> Iterato
 
 def _risks(account: Account) -> Iterator[str]:
     yield "Each job sends its own results, and the hub can compare them."
-    if account.sends_updates and account.sends_scores and account.held_out is None:
+    if account.sends_scores and account.held_out is None:
         yield (
-            "Jobs can score different samples of your patients. Without a minimum group size (minCases), two samples "
-            "can differ by one patient."
+            "Two jobs can reveal one unnamed patient's exact score, even with a minimum group size (minCases). To "
+            "limit this, approve each job by itself, or require noise (maxEpsilon)."
         )
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield (

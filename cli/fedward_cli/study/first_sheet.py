@@ -146,8 +146,8 @@ def _worst_case(account: Account) -> Iterator[str]:
         yield "To identify the patient, the attacker needs other data, such as that patient's scan."
     if account.sends_scores and account.held_out is None:
         yield "The scores also show exactly how many scored patients have each finding. Comparing two jobs can"
-        yield "therefore reveal the diagnosis of a patient who joined or withdrew in between."
-        yield "To limit this, your policy can require noise in the scores (maxEpsilon)."
+        yield "reveal one patient's score, or the diagnosis of one who joined or withdrew."
+        yield "A minimum group size does not prevent this; your policy can require noise (maxEpsilon)."
     if account.share == "statistics":
         yield "The dataset statistics are exact, so a change in them can reveal a diagnosis."
     yield "Case counts are exact, so they can show that a patient has joined or withdrawn."

@@ -216,7 +216,7 @@ def _subgroups(account: Account, groups: str) -> Leaving:
     if allowance.noise:
         protection = "the same noise and ε cover them"
     elif allowance.min_cases > 1:
-        protection = f"{groups}, which subtraction cannot get around within this job, but can between jobs"
+        protection = f"{groups}, but comparing results can show a smaller group"
     else:
         protection = groups
     return Leaving(f"Test scores and counts by {columns}", "once", protection, ("subgroups",), 1)

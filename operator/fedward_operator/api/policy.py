@@ -104,7 +104,8 @@ class Privacy(Resource):
     min_cases: int = Field(
         0,
         ge=0,
-        description="No metric or count of fewer patients leaves, and a dataset with fewer training patients takes no "
+        description="A threshold on each released metric or count: none of fewer patients leaves. Comparing releases "
+        "can still show one patient's score, unless they have noise. A dataset with fewer training patients takes no "
         "part. Cases are counted where a training program does not name its patients",
     )
     evaluation: EvaluationLimits | None = Field(None, description="Limits on what an evaluation releases")

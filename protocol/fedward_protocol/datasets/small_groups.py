@@ -1,4 +1,7 @@
-"""Decide whether a group of patients is too small for a number about it to leave the site (`privacy.minCases`)."""
+"""Decide whether a group of patients is too small for a number about it to leave the site (`privacy.minCases`).
+
+This threshold on each released number prevents accidents. Comparing releases can still show a smaller group.
+"""
 
 from __future__ import annotations
 

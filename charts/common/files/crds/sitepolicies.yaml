@@ -826,8 +826,9 @@ spec:
                         maximum: 127
                   minCases:
                     type: integer
-                    description: No metric or count of fewer patients leaves, and a dataset with fewer training patients takes
-                      no part. Cases are counted where a training program does not name its patients
+                    description: 'A threshold on each released metric or count: none of fewer patients leaves. Comparing releases
+                      can still show one patient''s score, unless they have noise. A dataset with fewer training patients
+                      takes no part. Cases are counted where a training program does not name its patients'
                     default: 0
                     minimum: 0
                   evaluation:

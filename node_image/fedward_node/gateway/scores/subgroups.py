@@ -1,4 +1,4 @@
-"""Release exact test scores by subgroup, so that no sum or difference of them is of fewer patients than `minCases`.
+"""Release exact test scores by subgroup, unless a sum or difference of these groups is below `minCases`.
 
 The gateway computes them from the trainer's single cases. `noisy_scores` does so for a job with `evaluation.noise`.
 """

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.unit.cli.privacy.private_plans import private
+from tests.unit.cli.privacy.private_plans import head, private
 from tests.unit.cli.privacy.review_subjects import JOB, NOISE, script, subject
 from tests.unit.operator.site.conftest import plan_for, policy
 
@@ -43,7 +43,15 @@ def test_the_sheet_lets_the_rounds_differ_only_if_the_rule_does(filters):
 def test_the_sheet_says_what_several_jobs_reveal_beyond_the_reviewed_one(has_noise):
     reviewed = job(private(1), patientBudget={"epsilon": 8}) if has_noise else job()
     risk = dict(review(as_study(reviewed)).coverage)["Added risk"]
-    assert ("samples" in risk, "whole privacy budget" in risk) == (not has_noise, has_noise)
+    assert ("minCases" in risk, "whole privacy budget" in risk) == (not has_noise, has_noise)
+
+
+@pytest.mark.parametrize("external", [None, ["north"]])
+def test_each_sheet_admits_that_two_jobs_can_show_a_score_despite_min_cases(external):
+    plan = head(evaluation={"externalSites": external})
+    found = review(as_study(job(plan, minCases=5)))
+    texts = [dict(found.opening)["The worst that could happen"], dict(found.coverage)["Added risk"], found.warnings[0]]
+    assert [("minimum group size" in text, "maxEpsilon" in text) for text in texts] == [(True, True)] * 3
 
 
 def test_the_sheet_says_what_ending_the_study_deletes():

@@ -201,10 +201,7 @@ def test_the_review_names_the_listed_columns_and_what_protects_them():
         return [(each.what, each.protection) for each in found.leaving if "subgroups" in each.facts]
 
     exact = review(subject(plan, rules))
-    protection = (
-        "no noise; only for groups of 5 or more patients, "
-        "which subtraction cannot get around within this job, but can between jobs"
-    )
+    protection = "no noise; only for groups of 5 or more patients, but comparing results can show a smaller group"
     assert rows(exact) == [('Test scores and counts by "sex"', protection)]
     assert "diagnosis and subgroups" in exact.warnings[0]
     assert not rows(review(subject(plan)))
