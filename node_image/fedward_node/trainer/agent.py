@@ -147,8 +147,6 @@ class Agent:
             report = partial(self._retry, self._cohort.report)
             abandon = partial(self._retry, self._cohort.abandon)
             self._runner = TaskRunner(self._cohort.has_new_opt_outs, report, abandon)
-        # An earlier trainer's test counts only if the dataset lists no opt-outs, because they may be newer than it.
-        self._revision_of_test = 0
         self._throughput = Throughput()
         self._gpu = GpuUsage()
         self._absence_s = assignment.absence_s
@@ -421,19 +419,16 @@ class Agent:
         return await self._store_evaluation(ref, result, instruction.sample)
 
     async def _test(self, instruction: pb.Evaluate) -> pb.Evaluation:
-        """Return the test of a model, computed again until no opt-out is newer than it."""
-        ref = instruction.model
-        test = self._evaluations.test(ref.digest) if self._is_test_current() else None
+        """Return the test of a model, which is computed again if one of its patients has opted out since."""
+        digest = instruction.model.digest
         while True:
-            if test is None:
-                test = await self._compute_test(instruction)
+            test = self._evaluations.test(digest) or await self._compute_test(instruction)
             if self._plan.evaluation.train_alone and instruction.HasField("initial") and not test.summaries.gains:
                 await self._add_gains(test, instruction.initial)
-            await self._runner.follow_opt_outs(self._program)
-            if self._is_test_current():
+            await self._runner.follow_opt_outs(self._program)  # this may erase the test
+            if self._evaluations.test(digest) is not None:
                 return test
-            _log.info("the opt-outs have changed since the test, so it is computed again")
-            test = None
+            _log.info("a test patient is no longer used, so the test is computed again")
 
     async def _compute_test(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
@@ -444,14 +439,7 @@ class Agent:
             self._evaluations.summarise, ref, result, is_test=True, thresholds=instruction.thresholds
         )
         self._evaluations.store_test(test)
-        self._revision_of_test = self._opt_out_revision()
         return test
-
-    def _is_test_current(self) -> bool:
-        return self._revision_of_test == self._opt_out_revision()
-
-    def _opt_out_revision(self) -> int:
-        return self._cohort.opt_out_revision if self._cohort is not None else 0
 
     async def _add_gains(self, test: pb.Evaluation, initial: pb.ModelRef) -> None:
         federated = self._evaluations.scores(test.model_digest, "test")
@@ -463,8 +451,8 @@ class Agent:
         alone = await train_alone(
             self._program, self._plan, model, self._folder, lambda _: self._activity.note(), self._runner
         )
-        # Storing an outdated test would bring back scores that the opt-out has erased.
-        if alone and self._is_test_current():
+        # If an opt-out has erased the test meanwhile, storing it would bring that patient's scores back.
+        if alone and self._evaluations.test(test.model_digest) is not None:
             found = await asyncio.to_thread(gains, federated, alone, test.metrics, self._program.min_cases)
             test.summaries.MergeFrom(Summaries(gains=found).message())
             self._evaluations.store_test(test)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import grpc
 
-from fedward_node.trainer.erasure import copies_at_rest, copies_of_results
+from fedward_node.trainer.erasure import copies_at_rest, copies_of_results, stored_tests
 from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_node.trainer.session import GatewayClient, explain
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
@@ -47,11 +47,6 @@ class CohortKeeper:
         self._is_durable = self._site_key.exists()
         self._opt_outs = OptOutWatcher(data)
         self._reported = b""
-
-    @property
-    def opt_out_revision(self) -> int:
-        """How often the opt-outs have changed; 0 only while this trainer has found none."""
-        return self._opt_outs.revision
 
     async def fetch(self, token: bytes) -> None:
         """Fetch the cohort from the gateway and write it, with its key, for the training program to read at its start.
@@ -91,6 +86,7 @@ class CohortKeeper:
             return
         cohort = await asyncio.to_thread(Cohort.parse, found)
         await asyncio.to_thread(self._erase_departed, cohort)
+        await asyncio.to_thread(self._erase_outdated_test, cohort)
         uncovered = await self._send(token, found)
         if departed := cohort.departed():
             # A gateway of 0.4 keeps their fingerprints, and would refuse the next cohort without them.
@@ -166,6 +162,15 @@ class CohortKeeper:
             self._erase(cohort, patients)
             write_file(record, "\n".join(sorted(cohort.departed())))
             _log.info("erased the scores of patients who have opted out", extra={"patients": len(patients)})
+
+    def _erase_outdated_test(self, cohort: Cohort) -> None:
+        """Erase the stored test if one of its cases is now missing, as when an unclear opt-out holds a patient back."""
+        if not cohort.changes.missing:
+            return
+        newly_altered = set(cohort.altered).difference(self._folder.read_fixed().altered)
+        if any(member.part == "test" and member.case in newly_altered for member in cohort.members):
+            for copy in stored_tests(self._state):
+                copy.erase()
 
     def _erase(self, cohort: Cohort, patients: Collection[str]) -> None:
         for copy in copies_of_results(self._state, Selection(self._folder.key.read_bytes(), cohort, patients)):

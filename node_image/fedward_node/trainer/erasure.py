@@ -34,7 +34,7 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
         yield from _matching(state, Content.FEATURES, "*/alone/program/features.db*")
     # These messages have not passed the gateway yet, so a cell of a histogram can be one case.
     if "test" in selection.parts:
-        yield from _matching(state, Content.UNNAMED_SCORES, "*/tests/*")
+        yield from stored_tests(state)
     if "validation" in selection.parts:
         yield from _matching(state, Content.UNNAMED_SCORES, "*/evaluations/*")
         for path in state.glob("*/updates/*.pb"):
@@ -57,6 +57,11 @@ def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
         cohort = Cohort.parse(path.read_bytes())
         if (rest := cohort.without_fingerprints(selection.patients)) != cohort:
             yield Copy(path, Content.FINGERPRINTS, partial(write_file, path, rest.to_json()))
+
+
+def stored_tests(state: Path) -> list[Copy]:
+    """Return the test results in a trainer's state folder. A test that is erased is computed again on request."""
+    return _matching(state, Content.UNNAMED_SCORES, "*/tests/*")
 
 
 def _matching(state: Path, content: Content, *patterns: str) -> list[Copy]:

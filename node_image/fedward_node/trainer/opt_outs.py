@@ -20,12 +20,10 @@ class OptOutWatcher:
 
     Attributes:
         lines: the lines of all lists at the last reading.
-        revision: how often the lines have changed. It is 0 only while no reading has found any.
     """
 
     def __init__(self, *folders: Path) -> None:
         self.lines: tuple[Line, ...] = ()
-        self.revision = 0
         self._found = dict.fromkeys(folders, OptOuts())
         self._next_search = 0.0
 
@@ -40,7 +38,6 @@ class OptOutWatcher:
         if lines == self.lines:
             return False
         self.lines = lines
-        self.revision += 1
         return True
 
     def _read(self) -> dict[Path, OptOuts]:

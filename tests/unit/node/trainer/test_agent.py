@@ -252,7 +252,7 @@ class CountPatients(AddOne):
     def __init__(self, data):
         super().__init__()
         self.data = data
-        self.opting_out = None
+        self.opting_out = []  # each task adds one of these lines to the opt-outs
 
     async def start(self):
         listed = [Candidate(f"{part}{n}", f"{part}{n}", part) for part in ("validation", "test") for n in range(4)]
@@ -260,8 +260,10 @@ class CountPatients(AddOne):
         return await super().start()
 
     async def run(self, task, report):
+        self.evaluated += 1
         if self.opting_out:
-            (self.data / "opt-out.txt").write_text(self.opting_out)
+            with (self.data / "opt-out.txt").open("a") as file:
+                print(self.opting_out.pop(0), file=file)
         return Result(0, {"dice": (1.0, self.parts.count("test" if task.tests else "validation"))})
 
 
@@ -273,12 +275,49 @@ def counting(site, tmp_path, monkeypatch):
     return CountPatients(tmp_path / "data")
 
 
-async def test_a_test_is_computed_again_if_a_patient_opts_out_while_it_runs(site, hub, start, evaluate, counting):
+@pytest.mark.parametrize("line", ["test1", pytest.param("test001", id="held back by an unclear line")])
+async def test_a_test_is_computed_again_if_a_patient_opts_out_while_it_runs(site, hub, start, evaluate, counting, line):
     evaluate.evaluate.test = True
     hub.instruction = evaluate
-    counting.opting_out = "test1"
+    counting.opting_out = [line]
     start(site, counting, data=counting.data)
     assert (await hub.receive("evaluation")).metrics["dice"].count == 3
+
+
+async def test_opt_outs_of_other_patients_do_not_delay_the_test(site, hub, start, evaluate, counting):
+    evaluate.evaluate.test = True
+    hub.instruction = evaluate
+    counting.opting_out = ["validation1", "stranger-771", "stranger-882"]
+    start(site, counting, data=counting.data)
+    await hub.receive("evaluation")
+    assert counting.evaluated == 1
+
+
+@pytest.mark.parametrize("line", ["test1", "test001"])
+async def test_a_new_trainer_keeps_a_test_that_is_newer_than_the_opt_outs(site, hub, start, evaluate, counting, line):
+    evaluate.evaluate.test = True
+    hub.instruction = evaluate
+    counting.opting_out = [line]
+    agent = start(site, counting, data=counting.data)
+    await hub.receive("evaluation")
+    await kill(agent)
+    counting.evaluated = 0
+    start(site, counting, data=counting.data)
+    await hub.receive("evaluation")
+    assert counting.evaluated == 0
+
+
+async def test_a_program_without_a_cohort_sends_no_second_test_to_subtract(site, hub, start, evaluate, counting):
+    evaluate.evaluate.test = True
+    hub.instruction = evaluate
+    program = AddOne()
+    start(site, program, data=counting.data)
+    await hub.receive("evaluation")
+    (counting.data / "opt-out.txt").write_text("test1")
+    await hub.stop()
+    await hub.start()
+    await hub.receive("evaluation")
+    assert program.evaluated == 1
 
 
 @pytest.mark.parametrize("part", ["validation", "test"])
