@@ -5,10 +5,12 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
+from io import BytesIO
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
+from PIL.JpegImagePlugin import JpegImageFile
 from pydicom import uid
 from pydicom.dataset import Dataset, FileMetaDataset
 from pydicom.encaps import encapsulate, generate_frames
@@ -27,6 +29,10 @@ MOST_FRAMES = 100_000
 
 _GDCM_SYNTAXES = (uid.JPEGExtended12Bit, uid.JPEGLossless, uid.JPEGLosslessSV1)
 """The transfer syntaxes that GDCM decodes, because pydicom's plugin for them is under the GPL."""
+_LOSSY_JPEG_SYNTAXES = (uid.JPEGBaseline8Bit, uid.JPEGExtended12Bit)
+_COLOUR_SPACES = ("RGB", "YBR_FULL", "YBR_FULL_422", "YBR_ICT", "YBR_RCT")
+_JPEG_2000_START = b"\xff\x4f\xff\x51"
+_JPEG_2000_CODING_MARKER = 0x52
 _JPEG_FRAME_MARKERS = (0xC0, 0xC1, 0xC2, 0xC3, 0xF7)
 _JPEG_SCAN_MARKER = 0xDA
 _WRONG_SIZE = "an image has another size than its header states; export the series again"
@@ -139,21 +145,34 @@ class Decoder:
 
     def colours(self, index: int) -> NDArray[Any]:
         """Return a frame as an RGB array (rows, columns, 3). Colours that come from a palette are reduced to 8 bits."""
-        if self._dataset.PhotometricInterpretation == "PALETTE COLOR":
+        photometric = self._dataset.PhotometricInterpretation
+        if photometric == "PALETTE COLOR":
             colours = apply_color_lut(self.frame(index), self._dataset)[..., :3]
             return np.asarray(colours >> 8 if colours.max() > 255 else colours, np.uint8)
         if self._streams:
             _check_stream(self._streams[index], self._syntax, self._pixels)
+        if self._syntax in _LOSSY_JPEG_SYNTAXES and self._pixels.bits_stored == 8:
+            return _decompress_colour_jpeg(self._streams[index], is_declared_rgb=photometric == "RGB")
+        if photometric not in _COLOUR_SPACES:
+            raise DicomError("an image has an unusual colour space; export it as RGB")
         if self._syntax in uid.JPEGLSTransferSyntaxes:
             colours = _decompress_jpeg_ls(self._streams[index], self._pixels, samples=3)
-            is_ybr = self._dataset.PhotometricInterpretation in ("YBR_FULL", "YBR_FULL_422")
+            is_ybr = photometric in ("YBR_FULL", "YBR_FULL_422")
             return convert_color_space(colours, "YBR_FULL", "RGB") if is_ybr else colours
+        if self._syntax in uid.JPEG2000TransferSyntaxes:
+            # The stream decides how its samples are arranged and transformed, whatever the header says.
+            photometric = "RGB" if _has_colour_transform(self._streams[index]) else photometric
+            stated = {"planar_configuration": 0, "photometric_interpretation": photometric}
+            return pixel_array(self._dataset, index=index, **stated)
+        if not self._streams:
+            samples = 2 if photometric == "YBR_FULL_422" else 3
+            self._pixels.check_length(len(self._dataset.PixelData) // samples)
         if self._syntax not in _GDCM_SYNTAXES:
             return pixel_array(self._dataset, index=index)
         image = _bare_image(self._streams[index], self._syntax, self._pixels)
         image.SamplesPerPixel = 3
         image.PlanarConfiguration = 0
-        image.PhotometricInterpretation = self._dataset.PhotometricInterpretation
+        image.PhotometricInterpretation = photometric
         return decompress_with_gdcm(image).reshape(self._pixels.rows, self._pixels.columns, 3)
 
     def _unpack(self, index: int) -> NDArray[np.uint8]:
@@ -188,6 +207,29 @@ def _decompress(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> NDArray[
     if syntax in _GDCM_SYNTAXES:
         return decompress_with_gdcm(image)
     return get_decoder(syntax).as_array(image, raw=True)[0]
+
+
+def _decompress_colour_jpeg(stream: bytes, *, is_declared_rgb: bool) -> NDArray[Any]:
+    """Decode a lossy JPEG to RGB. The DICOM header gives the colour space only if the stream does not.
+
+    pydicom converts a stream with Adobe's marker twice, and scrambles one whose header declares colour planes.
+    """
+    with JpegImageFile(BytesIO(stream)) as image:
+        if image.mode != "RGB":
+            raise DicomError("an image has other colours than its header states; export it as RGB")
+        has_marker = not {"jfif", "adobe", "exif"}.isdisjoint(image.info)
+        has_named_components = bytes(component[0] for component in image.layer) == b"RGB"
+        is_subsampled = len({component[1:3] for component in image.layer}) > 1
+        if is_declared_rgb and not (has_marker or has_named_components or is_subsampled):
+            # The library assumes YCbCr, so asking for that gives the samples as they are stored.
+            image.draft("YCbCr", image.size)
+        return np.asarray(image)
+
+
+def _has_colour_transform(stream: bytes) -> bool:
+    """Return whether a JPEG 2000 stream has a multiple component transformation, which its decoder undoes."""
+    segments = stream[stream.index(_JPEG_2000_START) + 2 :]
+    return bool(segments[_segment(segments, (_JPEG_2000_CODING_MARKER,)) + 4])
 
 
 def _decompress_jpeg_ls(stream: bytes, pixels: PixelFormat, samples: int) -> NDArray[Any]:
@@ -241,13 +283,17 @@ def _check_stream(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> None:
         raise DicomError(f"the compression {syntax.name} is not supported; export the series uncompressed")
     if _declared_size(stream, syntax) != (pixels.rows, pixels.columns):
         raise DicomError(_WRONG_SIZE)
-    if b"\xff\xd9" not in stream.rstrip(b"\0")[-16:]:
+    ending = stream.rstrip(b"\0")[-16:]
+    if syntax == uid.JPEGBaseline8Bit:
+        # Cameras append their own data to the image, and put a whole thumbnail before it.
+        ending = stream[_segment(stream, (_JPEG_SCAN_MARKER,)) :]
+    if b"\xff\xd9" not in ending:
         raise DicomError(CUT_SHORT)
 
 
 def _declared_size(stream: bytes, syntax: uid.UID) -> tuple[int, ...]:
     if syntax in uid.JPEG2000TransferSyntaxes:
-        right, bottom, left, top = struct.unpack_from(">4I", stream, stream.index(b"\xff\x4f\xff\x51") + 8)
+        right, bottom, left, top = struct.unpack_from(">4I", stream, stream.index(_JPEG_2000_START) + 8)
         return bottom - top, right - left
     return struct.unpack_from(">2H", stream, _segment(stream, _JPEG_FRAME_MARKERS) + 1)
 
