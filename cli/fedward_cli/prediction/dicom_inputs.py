@@ -18,6 +18,7 @@ from fedward_imaging.datasets.names import plain_channel, wanted_channels
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.dicom.headers import Header, read_header
+from fedward_imaging.dicom.photographs import PHOTOGRAPHS
 from fedward_imaging.dicom.series import Series, group_series
 from fedward_imaging.importing.channels import Scan, choose_scans, model_channels, with_grid_first, with_optional
 from fedward_imaging.importing.rules import Rules, SeriesRule
@@ -98,9 +99,10 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None, grid
         raise InputError(str(error)) from error
     channels = with_optional(channels, optional=bool(plan.training.channel_dropout))
 
+    given = rules or Rules()
     unused: Counter[str] = Counter()
     for study in group_studies(group_series(headers)):
-        choice = choose_scans(study, channels, trust_positions=bool(rules and rules.trust_positions))
+        choice = choose_scans(study, channels, trust_positions=given.trust_positions, use_captures=given.use_captures)
         for chosen in choice.scans:
             scan = _on_its_grid(chosen, plan, rules, grid_channel, found.warnings)
             first = next(iter(scan.values()))
@@ -161,6 +163,9 @@ def _mixed_sequences(cases: Iterable[Case]) -> list[str]:
     count = len({info.description for info in series if info.modality == "MR"})
     warning = f"the MR series have {count} different descriptions; choose the model's sequence with --rules"
     warnings = [warning] if count > 1 else []
+    modalities = sorted({info.modality for info in series})
+    if len(modalities) > 1 and not PHOTOGRAPHS.isdisjoint(modalities):
+        warnings.append(f"the images have the modalities {', '.join(modalities)}; choose the model's with --rules")
     if any(info.content in ("raw", "map") for info in series):
         warnings.append(
             "the inputs include unprocessed radiographs or CT-derived maps; check that the model was trained on them"

@@ -115,7 +115,7 @@ def is_even(depths: Floats) -> bool:
 
 
 def lay_out_radiograph(frame: Frame, size: tuple[int, int], crop: Box | None = None) -> Layout:
-    """Return the `Layout` of a single radiograph or ultrasound image, with the axes that a PNG export would have."""
+    """Return the `Layout` of a single 2D image, such as a radiograph, with the axes that a PNG export would have."""
     height, width = frame.spacing or (1, 1)
     notes = () if frame.spacing else ("the image has no pixel size, so 1 mm is assumed",)
     left, top, right, bottom = crop or (0, 0, *size)

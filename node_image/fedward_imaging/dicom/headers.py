@@ -22,6 +22,7 @@ from fedward_imaging.dicom.attributes import (
 from fedward_imaging.dicom.errors import CUT_SHORT, DicomError, parsing
 from fedward_imaging.dicom.files import Source, is_dicom, open_source, size_of
 from fedward_imaging.dicom.frames import Frame, read_frame
+from fedward_imaging.dicom.photographs import PHOTOGRAPHS, Origin, read_origin
 from fedward_imaging.dicom.pixels import PixelFormat, read_format
 from fedward_imaging.dicom.skimming import Start, skim
 from fedward_imaging.dicom.ultrasound import Box, image_box
@@ -108,6 +109,7 @@ class Header:
         pixel_offset: where the pixels start, if they are uncompressed and little-endian.
         damage: why the file cannot be used, or "".
         region: the part of an ultrasound picture that shows the patient.
+        origin: whether the image is a photograph, a screenshot, or possibly either.
     """
 
     source: Source
@@ -120,6 +122,20 @@ class Header:
     is_mosaic: bool = False
     damage: str = ""
     region: Box | None = None
+    origin: Origin = ""
+
+    @property
+    def is_slice(self) -> bool:
+        """Whether this is a greyscale image with a position in the patient."""
+        return self.format.is_grey and any(frame.has_position for frame in self.frames)
+
+    @property
+    def may_be_photograph(self) -> bool:
+        """Whether this is a camera's image or video, or a secondary capture that can hold one."""
+        if self.damage and self.info.modality not in PHOTOGRAPHS:
+            # Its position is unknown, so it may be a slice of a volume.
+            return False
+        return self.info.kind == "image" and self.origin in ("camera", "capture") and not self.is_slice
 
     @property
     def is_ultrasound(self) -> bool:
@@ -165,7 +181,9 @@ def read_header(source: Source) -> Header | None:
                 raise
             info = _info(start, source)
             sop_uid = start.text("SOPInstanceUID")
-            return Header(source, sop_uid, _sop_class(start), info, read_format(start), damage=str(error))
+            sop_class = _sop_class(start)
+            origin = read_origin(start, _class_name(sop_class))
+            return Header(source, sop_uid, sop_class, info, read_format(start), damage=str(error), origin=origin)
 
 
 def derived_uid(content: bytes) -> str:
@@ -208,7 +226,9 @@ def _read(source: Source) -> Header | None:
     frames = tuple(read_frame(groups, index) for index, groups in enumerate(functional_groups(file)))
     is_mosaic = "MOSAIC" in info.image_type or file.integer("SiemensImagesInMosaic", "UIHImagesInMosaic") > 1
     pixel_offset = offset if is_plain else None
-    return Header(source, sop_uid, sop_class, info, pixels, frames, pixel_offset, is_mosaic, region=image_box(file))
+    region = image_box(file)
+    origin = read_origin(file, _class_name(sop_class))
+    return Header(source, sop_uid, sop_class, info, pixels, frames, pixel_offset, is_mosaic, "", region, origin)
 
 
 def _sop_class(file: Attributes) -> str:

@@ -68,13 +68,22 @@ class Series:
             return f"{modality} series without images, such as reports, plans and doses"
         if self.is_scout:
             return "scouts"
-        if any(header.damage or header.is_mosaic for header in self.headers):
+        if self.may_be_screenshot:
+            return f"{modality} images that may be screenshots; for photographs, set useCaptures: true in the rules"
+        if self.is_photograph or any(header.damage or header.is_mosaic for header in self.headers):
             return ""
         if self.headers[0].is_ultrasound:
             return "" if self.is_picture else "ultrasound loops; export the frames that are needed as single pictures"
+        if all(header.may_be_photograph for header in self.headers):
+            return f"{modality} videos; export the frames that are needed as single images"
+        if all(header.origin == "screen" and not header.is_slice for header in self.headers):
+            return f"{modality} screenshots and scanned documents"
+        return self._why_no_greyscale_scan(modality)
+
+    def _why_no_greyscale_scan(self, modality: str) -> str:
         frames = [frame for header in self.headers if header.format.is_grey for frame in header.frames]
         if not frames:
-            return f"{modality} series in colour, such as screenshots; only ultrasound is read in colour"
+            return f"{modality} series in colour, such as screenshots; only ultrasound and photographs may have colour"
         if any(self.is_radiograph or frame.is_cross_section for frame in frames):
             return ""
         if any(header.format.frames > 1 for header in self.headers):
@@ -83,8 +92,19 @@ class Series:
 
     @property
     def is_picture(self) -> bool:
-        """Whether this is a single-frame radiograph or ultrasound picture, so a 2D image without a 3D position."""
-        return self.is_radiograph or (self.headers[0].is_ultrasound and self.headers[0].format.frames == 1)
+        """Whether this is a single radiograph, ultrasound image or photograph, so a 2D image without a 3D position."""
+        is_ultrasound_image = self.headers[0].is_ultrasound and self.headers[0].format.frames == 1
+        return self.is_radiograph or is_ultrasound_image or self.is_photograph
+
+    @property
+    def is_photograph(self) -> bool:
+        """Whether this is a single image of a camera, such as of the fundus or the skin, or a capture of one."""
+        return all(header.may_be_photograph and header.format.frames == 1 for header in self.headers)
+
+    @property
+    def may_be_screenshot(self) -> bool:
+        """Whether this is a secondary capture, which is read as a photograph only if the user asks for it."""
+        return self.is_photograph and self.headers[0].origin == "capture" and not self.is_scout
 
     @property
     def is_radiograph(self) -> bool:
@@ -105,8 +125,12 @@ class Series:
 def group_series(headers: Iterable[Header]) -> list[Series]:
     """Group headers and drop further copies of a file. The result does not depend on their order."""
     groups: dict[str, list[Header]] = defaultdict(list)
+    headers = list(headers)
+    volumes = {header.info.series_uid for header in headers if header.origin and header.is_slice}
     for header in headers:
-        is_flat = header.info.modality in RADIOGRAPHS or header.is_ultrasound
+        # Within a volume, an image without a position is a faulty slice or an overview.
+        is_from_camera = header.may_be_photograph and header.info.series_uid not in volumes
+        is_flat = header.info.modality in RADIOGRAPHS or header.is_ultrasound or is_from_camera
         stands_alone = header.info.kind in ("seg", "rtstruct") or is_flat
         groups[header.sop_uid if stands_alone else header.info.series_uid].append(header)
     scans = {key: files for key, files in groups.items() if files[0].info.modality not in RADIOGRAPHS}

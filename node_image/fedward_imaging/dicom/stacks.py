@@ -192,13 +192,15 @@ def _candidates(series: Series) -> tuple[list[Slice], tuple[str, ...]]:
     """Return a series' slices without scouts, screenshots and duplicates, and messages on what was changed."""
     _check_files(series)
     everything = [Slice(header, frame) for header in series.headers for frame in header.frames]
+    if series.is_photograph:
+        return everything, ()
     if series.headers[0].is_ultrasound:
         if not series.is_picture:
             raise DicomError("the file is an ultrasound loop; export the frames that are needed as single pictures")
         return everything, ()
     slices = [each for each in everything if each.header.format.is_grey]
     if not slices:
-        raise DicomError("the images are in colour, like screenshots; only ultrasound is read in colour")
+        raise DicomError("the images are in colour, like screenshots; export the original series")
     if series.is_radiograph:
         return slices, ()
     slices = [each for each in slices if each.frame.is_cross_section]

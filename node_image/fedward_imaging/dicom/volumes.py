@@ -7,7 +7,7 @@ highdicom refuses a series without a frame of reference.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -57,7 +57,7 @@ def read_volume(stack: Stack, *, suv: bool = True) -> Volume:
     """
     with parsing():
         if not stack.slices[0].header.format.is_grey:
-            return _read_colour_picture(stack)
+            return read_colour_channels([stack])[0]
         unit, factors, notes = _unit(stack, suv)
         values: NDArray[Any] = np.zeros((*stack.layout.size, len(stack.slices)), np.int16, order="F")
         for index, stored in _decode(stack):
@@ -69,6 +69,18 @@ def read_volume(stack: Stack, *, suv: bool = True) -> Volume:
         elif not stack.layout.is_regular:
             values = straighten(values, stack.layout, background_of(values, is_ct=unit == "HU"))
     return Volume(values, stack.grid, unit, stack.notes + notes)
+
+
+def read_colour_channels(stacks: Sequence[Stack]) -> list[Volume]:
+    """Decode a colour image once, and return a volume for each of `stacks`, which differ only in their `colour`.
+
+    Raises:
+        DicomError: the file is damaged.
+    """
+    first = stacks[0]
+    with parsing():
+        colours = first.layout.to_grid(stored_colours(first.slices[0].header).swapaxes(0, 1))
+        return [_colour_channel(colours, stack) for stack in stacks]
 
 
 def resample(volume: Volume, grid: Grid) -> Volume:
@@ -86,15 +98,14 @@ def resample(volume: Volume, grid: Grid) -> Volume:
     return Volume(values, grid, volume.unit, volume.notes + notes)
 
 
-def _read_colour_picture(stack: Stack) -> Volume:
-    colours = stack.layout.to_grid(stored_colours(stack.slices[0].header).swapaxes(0, 1))
+def _colour_channel(colours: NDArray[Any], stack: Stack) -> Volume:
     notes = stack.notes
     if stack.colour is not None:
         values = colours[..., stack.colour]
     else:
         values = np.rint(colours @ LUMA)
         if np.mean(np.ptp(colours, axis=-1) > _GREY_RANGE) > _MARKS_SHARE:
-            notes += ("a colour picture is read as grey; to keep colours, name the channels red, green and blue",)
+            notes += ("a colour image is read as greyscale; for colour, name the channels red, green and blue",)
     stored_type = np.int16 if colours.itemsize == 1 else np.uint16
     return Volume(np.asfortranarray(values[..., None], stored_type), stack.grid, "", notes)
 

@@ -93,7 +93,8 @@ def drawn_series(drawing: Drawing, study: Study) -> tuple[list[Series], bool]:
     """
     if drawing.references is None:
         return [], False
-    scores = [(drawing.references.match(series), series) for series in study.series if series.is_scan]
+    scans = [series for series in study.series if series.is_scan or series.may_be_screenshot]
+    scores = [(drawing.references.match(series), series) for series in scans]
     best = max((score for score, _ in scores), default=0)
     return [series for score, series in scores if score == best > 0], best == REFERENCED
 
@@ -115,7 +116,12 @@ def plan_study(study: Study, rules: Rules, report: ImportReport) -> list[Case]:
         drawn.update(each.key for each in series if is_referenced)
     images = _labelled_images(drawings, rules) if _selects_drawn(rules) else frozenset()
     choice = choose_scans(
-        study.series, rules.channels, drawn, drawn_images=images, trust_positions=rules.trust_positions
+        study.series,
+        rules.channels,
+        drawn,
+        drawn_images=images,
+        trust_positions=rules.trust_positions,
+        use_captures=rules.use_captures,
     )
     for each, reason in choice.failed:
         report_failure(each, reason, report)

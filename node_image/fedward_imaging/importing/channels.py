@@ -10,10 +10,11 @@ from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.photographs import PHOTOGRAPHS, UNSPECIFIC_MODALITIES
 from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.series import Series
 from fedward_imaging.dicom.stacks import Stack, select_stack
-from fedward_imaging.dicom.volumes import Volume, read_volume, resample
+from fedward_imaging.dicom.volumes import Volume, read_colour_channels, read_volume, resample
 from fedward_imaging.importing.rules import Rules, SeriesRule
 from fedward_imaging.io.grids import SAME_SIZE, is_same_grid
 from fedward_imaging.io.regridding import choose_grid_channel
@@ -27,6 +28,7 @@ _MODALITIES = {
     **dict.fromkeys(("xray", "x-ray", "cr", "dx"), "XRAY"),
     **dict.fromkeys(("us", "ultrasound"), "US"),
     "mg": "MG",
+    **{modality.lower(): modality for modality in PHOTOGRAPHS},
 }
 _OTHER_CONTENT = {
     "raw": "unprocessed radiographs beside processed ones; to take them, set content: raw",
@@ -63,7 +65,8 @@ def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, Serie
             raise DicomError(f"the model needs {', '.join(missing)}; add that under channels in the rules")
         return {name: given[plain_channel(name)] for name in names}
     if _are_colours(names):
-        return {name: SeriesRule(modality=("US",)) for name in names}
+        captures = sorted(UNSPECIFIC_MODALITIES) if rules and rules.use_captures else ()
+        return {name: SeriesRule(modality=("US", *sorted(PHOTOGRAPHS), *captures)) for name in names}
     modalities = {name: _modality_of(name) for name in names}
     if len(names) > 1 and len(set(modalities.values()) - {"*"}) < len(names):
         raise DicomError(f"the model needs {', '.join(names)}; give --rules that say which series each of them is")
@@ -82,6 +85,7 @@ def choose_scans(
     *,
     drawn_images: Images = frozenset(),
     trust_positions: bool = False,
+    use_captures: bool = False,
 ) -> SeriesChoice:
     """Match the series of a study to the channels, and return the resulting scans and the series left over.
 
@@ -90,13 +94,34 @@ def choose_scans(
 
     Args:
         study: the series of one study.
-        channels: the rule for each channel. Red, green and blue are the colours of one ultrasound picture.
+        channels: the rule for each channel. Red, green and blue are the colours of one ultrasound image or
+            photograph, and count as one channel.
         drawn: the keys of series with contours, which are preferred where several fit a channel.
         drawn_images: the images with contours, for rules that select the drawn volume.
         trust_positions: channels need not share a frame of reference.
+        use_captures: secondary captures are photographs, and no screenshots.
     """
     choice = SeriesChoice()
-    fitting = _fitting_series(study, channels, drawn, choice)
+    fitting = _fitting_series(study, channels, drawn, choice, use_captures)
+    have_colours = (each.info.modality == "US" or each.is_photograph for own in fitting.values() for each in own)
+    if channels and _are_colours(list(channels)) and all(have_colours):
+        first = next(iter(channels))
+        _choose_stacks(choice, fitting, {first: channels[first]}, drawn, drawn_images, trust_positions)
+        choice.scans = [_in_colour(scan[first], channels) for scan in choice.scans]
+    else:
+        _choose_stacks(choice, fitting, channels, drawn, drawn_images, trust_positions)
+    return choice
+
+
+def _choose_stacks(
+    choice: SeriesChoice,
+    fitting: Mapping[str, list[Series]],
+    channels: Mapping[str, SeriesRule],
+    drawn: Container[str],
+    drawn_images: Images,
+    trust_positions: bool,
+) -> None:
+    """Add to `choice` the scans that the `fitting` series of each channel give, and the series that are left over."""
     candidates: dict[str, list[Stack]] = {name: [] for name in channels}
     for name, rule in channels.items():
         for series in fitting[name]:
@@ -107,13 +132,10 @@ def choose_scans(
     found = [(name, stack) for name, stacks in candidates.items() for stack in stacks]
     first = next(iter(channels), "")
     if not found:
-        return choice
-    if _are_colours(list(channels)) and all(stack.series.info.modality == "US" for _, stack in found):
-        choice.scans = [_in_colour(stack, channels) for stack in candidates[first]]
-        return choice
+        return
     if len(channels) == 1 and not channels[first].take:
         choice.scans = [{first: stack} for stack in candidates[first]]
-        return choice
+        return
     try:
         scan = {
             name: _only_stack(name, rule, candidates[name], fitting[name], drawn)
@@ -123,7 +145,7 @@ def choose_scans(
         _check_together(scan, channels, trust_positions)
     except DicomError as error:
         choice.failed += [(stack.series, str(error)) for _, stack in found]
-        return choice
+        return
     choice.scans.append(scan)
     used = {stack.series.key for stack in scan.values()}
     for name, stack in found:
@@ -132,7 +154,6 @@ def choose_scans(
             rival = "one with contours" if has_contours else f"the {channels[name].take} one"
             choice.unused.append((stack.series, f"series whose channel is taken by {rival}"))
             choice.passed_over.append(stack.series)
-    return choice
 
 
 def with_grid_first(scan: Scan, declared: str, rules: Rules | None) -> Scan:
@@ -165,6 +186,9 @@ def read_channels(scan: Mapping[str, Stack], channels: Mapping[str, SeriesRule])
         DicomError: a series cannot be decoded, or lies outside the first.
     """
     first = next(iter(scan.values()))
+    if first.colour is not None and not first.slices[0].header.format.is_grey:
+        yield from read_colour_channels(list(scan.values()))
+        return
     for name, stack in scan.items():
         volume = read_volume(stack, suv=channels[name].suv)
         yield volume if stack is first else resample(volume, first.grid)
@@ -191,7 +215,11 @@ def _in_colour(picture: Stack, channels: Mapping[str, SeriesRule]) -> Scan:
 
 
 def _fitting_series(
-    study: Sequence[Series], channels: Mapping[str, SeriesRule], drawn: Container[str], choice: SeriesChoice
+    study: Sequence[Series],
+    channels: Mapping[str, SeriesRule],
+    drawn: Container[str],
+    choice: SeriesChoice,
+    use_captures: bool,
 ) -> dict[str, list[Series]]:
     """Return for each channel the series of a study that match its rule.
 
@@ -199,10 +227,16 @@ def _fitting_series(
     """
     fitting = {}
     reasons = {series.key: series.why_no_scan for series in study}
-    scans = [series for series in study if not reasons[series.key]]
+    scans = [series for series in study if not reasons[series.key] or series.may_be_screenshot]
+    if use_captures:
+        reasons |= {series.key: "" for series in scans}
     for name, rule in channels.items():
         accepts = _with_modality(name, rule).accepts
         fitting[name] = [series for series in scans if accepts(series.info)]
+        for series in [each for each in fitting[name] if each.is_photograph]:
+            if reason := _why_photograph_is_unfit(series, name, rule, use_captures):
+                fitting[name].remove(series)
+                reasons[series.key] = reason
         has_images = any(series.info.content not in _OTHER_CONTENT for series in fitting[name])
         for series in list(fitting[name]):
             is_other_content = series.info.content in _OTHER_CONTENT and rule.content is None
@@ -214,6 +248,24 @@ def _fitting_series(
         if series.key not in used:
             choice.unused.append((series, reasons[series.key] or f"{series.info.modality} series that fit no channel"))
     return fitting
+
+
+def _why_photograph_is_unfit(series: Series, channel: str, rule: SeriesRule, use_captures: bool) -> str:
+    """Return why a photograph is left out although it meets the conditions of a channel's rule, or "" if it is not."""
+    modality = series.info.modality
+    is_named = rule.names_modality(modality)
+    is_colour = _are_colours([channel])
+    # A modality such as OT has nothing but captures in colour, so a rule that names it asks for them.
+    asks_for_captures = use_captures or (is_colour and is_named and modality not in PHOTOGRAPHS)
+    if series.may_be_screenshot and not asks_for_captures:
+        return series.why_no_scan
+    if not (is_colour or is_named or _modality_of(channel) == modality):
+        # Photographs of the face or a wound are often filed beside other scans.
+        return f"photographs; to take them, set modality: {modality!r} in the rules"
+    header = series.headers[0]
+    if is_colour and header.format.is_grey and not header.damage:
+        return f"greyscale {modality} images, such as angiograms; they need a channel that is not named after a colour"
+    return ""
 
 
 def _only_stack(

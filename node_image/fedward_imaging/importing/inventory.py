@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from fedward_imaging.datasets.voxels.colours import COLOURS
+from fedward_imaging.dicom.photographs import PHOTOGRAPHS
 from fedward_imaging.dicom.stacks import choices
 from fedward_imaging.importing.cases import drawn_series, plan_study
 from fedward_imaging.importing.catalogue import Study
@@ -26,12 +28,15 @@ class Kind:
         drawn: how many of them have contours in a SEG or RTSTRUCT.
         volumes: the echoes, time points and so on that an import rule can select.
         conditions: the values that occur for an import rule's other conditions, such as `view`.
+        photographs: how many of them are photographs, of which `in_colour` are not greyscale.
     """
 
     series: int = 0
     drawn: int = 0
     volumes: dict[str, list[Any]] = field(default_factory=dict)
     conditions: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    photographs: int = 0
+    in_colour: int = 0
 
 
 @dataclass(slots=True)
@@ -44,30 +49,46 @@ class Inventory:
     def leading_modalities(self) -> list[str]:
         """Return the modality that has the most series with contours; several if they tie.
 
-        Between modalities with equally many, ultrasound comes last, and otherwise the number of all series decides.
+        Between modalities with equally many, ultrasound and then photographs come last, and otherwise the number of all
+        series decides.
         """
         counts: dict[str, tuple[int, int]] = {}
         for (modality, _), kind in sorted(self.kinds.items()):
             drawn, series = counts.get(modality, (0, 0))
             counts[modality] = (drawn + kind.drawn, series + kind.series)
-        # Each ultrasound picture counts as a series, so their number means nothing.
-        ranks = {modality: (drawn, modality != "US", series) for modality, (drawn, series) in counts.items()}
+        others = {modality for (modality, _), kind in self.kinds.items() if kind.photographs < kind.series}
+        # Each ultrasound image and photograph counts as a series, so their number means nothing.
+        ranks = {
+            modality: (drawn, modality in others, modality != "US", series)
+            for modality, (drawn, series) in counts.items()
+        }
         return [modality for modality, rank in ranks.items() if rank == max(ranks.values())]
 
+    def has_colour_photographs(self, modality: str) -> bool:
+        """Return whether a modality has only photographs, and some in colour.
 
-def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False) -> Inventory:
+        Their share does not matter, because a single angiography has dozens of greyscale images.
+        """
+        kinds = [kind for (own, _), kind in self.kinds.items() if own == modality]
+        return all(kind.photographs == kind.series for kind in kinds) and any(kind.in_colour for kind in kinds)
+
+
+def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False, use_captures: bool = False) -> Inventory:
     """Count the studies' series by modality and description, and the studies that have each contoured structure.
 
-    With `with_volumes`, also list the echoes, time points and so on that an import rule can select.
+    With `with_volumes`, also list the echoes, time points and so on that an import rule can select. With
+    `use_captures`, also count the secondary captures that may be screenshots.
     """
     inventory = Inventory()
     for study in studies:
         drawn = {series.key for drawing in study.drawings for series in drawn_series(drawing, study)[0]}
         inventory.structures.update(sorted({name for drawing in study.drawings for name in drawing.names}))
-        for series in (each for each in study.series if each.is_scan):
+        for series in (each for each in study.series if each.is_scan or (use_captures and each.may_be_screenshot)):
             kind = inventory.kinds.setdefault((modality_name(series.info.modality), series.info.description), Kind())
             kind.series += 1
             kind.drawn += series.key in drawn
+            kind.photographs += series.is_photograph
+            kind.in_colour += series.is_photograph and not series.headers[0].format.is_grey
             kind.conditions["view"].add(series.info.view)
             kind.conditions["content"].add(series.info.content)
             if with_volumes:
@@ -75,10 +96,11 @@ def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False) -> I
     return inventory
 
 
-def with_channel(rules: Rules, modality: str) -> Rules:
-    """Return the import rules with a single channel, which accepts every series of this modality."""
-    name = modality if re.fullmatch("[A-Z]{2}|PET|XRAY", modality) else "image"
-    return rules.model_copy(update={"channels": {name: SeriesRule(modality=(literal(modality),))}})
+def with_channel(rules: Rules, modality: str, *, in_colour: bool = False) -> Rules:
+    """Return the import rules with one channel, or with red, green and blue, for every series of this modality."""
+    is_known = modality in PHOTOGRAPHS or re.fullmatch("[A-Z]{2}|PET|XRAY", modality)
+    names = COLOURS if in_colour else [modality if is_known else "image"]
+    return rules.model_copy(update={"channels": dict.fromkeys(names, SeriesRule(modality=(literal(modality),)))})
 
 
 def with_labels(rules: Rules, studies: Iterable[Study], neutral_name: Callable[[str], str]) -> Rules:

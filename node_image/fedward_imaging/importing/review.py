@@ -76,6 +76,8 @@ def _notes(case: Case, parts: Parts, rules: Rules) -> Iterator[str]:
         is_other_series = stack.series is not case.first.series
         if rules.trust_positions and is_other_series and not share_positions(stack.series, case.first.series):
             yield "channels are placed by their positions alone; look at them with `fedward data check --html`"
+        if stack.series.is_photograph:
+            yield "photographs can show the patient's name as burnt-in text, or a face or tattoo; look at the images"
         if stack.series.info.modality == "US":
             done = "only its declared image region is kept" if stack.layout.crop else "the whole picture is kept"
             yield f"ultrasound often shows the patient's name in its pixels, and {done}; look at the images"

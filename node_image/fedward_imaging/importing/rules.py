@@ -73,6 +73,10 @@ class SeriesFilter(_Model):
     contrast: bool | None = None
     content: Content | None = None
 
+    def names_modality(self, modality: str) -> bool:
+        """Return whether the rule lists this modality itself, and not just a pattern that fits it."""
+        return modality_name(modality) in map(modality_name, self.modality)
+
     def accepts(self, info: SeriesInfo) -> bool:
         conditions = (
             (tuple(map(modality_name, self.modality)), modality_name(info.modality)),
@@ -129,6 +133,8 @@ class Rules(_Model):
     overlap: Literal["keep", "paint"] = "keep"
     patient: Literal["id", "name", "study"] = "id"
     use_predictions: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
+    use_captures: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
+    """Secondary captures are photographs, although their headers would also fit screenshots."""
 
     @property
     def takes_predictions(self) -> bool:

@@ -99,12 +99,15 @@ def preview(
     """
     with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
         catalogue.read(sources, workers, report, progress)
-        inventory = take_inventory(catalogue, with_volumes=True)
+        rules = rules or Rules()
+        # Channels that the user has given decide for themselves whether they take captures.
+        use_captures = rules.use_captures or bool(rules.channels)
+        inventory = take_inventory(catalogue, with_volumes=True, use_captures=use_captures)
         if not inventory.kinds:
             raise _no_scans(catalogue, report)
-        rules = rules or Rules()
         if not rules.channels:
-            rules = with_channel(rules, inventory.leading_modalities()[0])
+            modality = inventory.leading_modalities()[0]
+            rules = with_channel(rules, modality, in_colour=inventory.has_colour_photographs(modality))
         if rules.labels is None:
             numbers = count(1)
             rules = with_labels(rules, catalogue, lambda _: f"rename_me_{next(numbers)}")
@@ -165,13 +168,14 @@ def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: I
     labels = earlier.labels if rules.labels is None else rules.labels
     rules = rules.model_copy(update={"channels": rules.channels or earlier.channels, "labels": labels})
     if not rules.channels:
-        modalities = take_inventory(catalogue).leading_modalities()
+        inventory = take_inventory(catalogue, use_captures=rules.use_captures)
+        modalities = inventory.leading_modalities()
         if not modalities:
             raise _no_scans(catalogue, report)
         if len(modalities) > 1:
             kinds = " and ".join(modalities)
             raise CannotImportError(f"the source has {kinds} alike; choose with --rules, which --dry-run drafts")
-        rules = with_channel(rules, modalities[0])
+        rules = with_channel(rules, modalities[0], in_colour=inventory.has_colour_photographs(modalities[0]))
 
     def neutral_name(structure: str) -> str:
         # Sites' labels are matched by name, so a running number would join different organs.

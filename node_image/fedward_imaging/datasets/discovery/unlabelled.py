@@ -280,7 +280,10 @@ def _cases(
     has_other_numbers = is_numbered and not set(keys) <= set(numbering)
     is_one_file_each = has_other_numbers and (needs_one_file or 0 not in keys)
     is_other_modality = not is_numbered and channels[0] in _MODALITIES
-    if is_one_file_each or (is_colour and is_numbered) or not (images or is_other_modality or is_numbered):
+    # A PNG or JPEG holds all its colours, whereas an import writes a NIfTI file for each.
+    has_file_per_colour = set(keys) == set(numbering) and ending_of(parts[0][1].name) not in PICTURES
+    are_colour_images = is_colour and is_numbered and not has_file_per_colour
+    if is_one_file_each or are_colour_images or not (images or is_other_modality or is_numbered):
         return [(path, whole(path)) for _, path in parts]
     case = Case("", images, None)
     if has_other_numbers or sum(name in images for name, _ in named) > len(images):

@@ -11,6 +11,7 @@ import numpy as np
 import pytest
 from hack.dicom_files import item, write_series
 from PIL import Image
+from tests.photographs import PHOTOGRAPH, write_photograph
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.trained_models import predict, table, voxels
 from tests.unit.imaging.dicom.reading import OBLIQUE
@@ -146,3 +147,27 @@ def test_the_seg_of_an_ultrasound_picture_lies_on_its_uncropped_pixels():
     assert predict(untrained(("us",), patch=[16, 16]), "thyroid.dcm", "same.png", "--out=out", "--rtstruct") == 0
     assert np.array_equal(label_map("out/thyroid.seg.dcm", series)[:, :, 0].T, np.pad(Image.open("out/same.png"), 3))
     assert "no RT Structure Set" in next(row["note"] for row in table(Path("out")) if row["case"] == "thyroid")
+
+
+def test_a_photograph_gives_the_result_of_its_png_and_a_screenshot_gives_none(capsys):
+    pixels = np.random.default_rng(0).integers(0, 256, (32, 48, 3), np.uint8)
+    photograph = write_photograph("export/eye.dcm", pixels)
+    write_photograph("export/skin.dcm", modality="DMS")
+    write_photograph("export/report.dcm", modality="OT")
+    Image.fromarray(pixels).save("same.png")
+    model = untrained(("red", "green", "blue"), patch=[16, 16])
+    assert predict(model, "export", "same.png", "--out=out") == 0
+    assert np.array_equal(label_map("out/eye.seg.dcm", [photograph])[:, :, 0].T, Image.open("out/same.png"))
+    assert {row["case"] for row in table(Path("out"))} == {"eye", "same", "skin"}
+    assert "modalities DMS, OP" in "".join(capsys.readouterr())
+    Path("rules.yaml").write_text("useCaptures: true")
+    assert predict(model, "export/report.dcm", "--out=captures", "--rules=rules.yaml") == 0
+
+
+def test_an_imported_photograph_gives_the_result_of_its_png(command):
+    write_photograph("export/eye.dcm")
+    Image.fromarray(PHOTOGRAPH).save("same.png")
+    command("data", "import", "export", "imported", "--state", "state")
+    assert predict(untrained(("red", "green", "blue"), patch=[16, 16]), "imported", "same.png", "--out=out") == 0
+    [result] = Path("out").glob("p*.nii.gz")
+    assert np.array_equal(nibabel.load(result).get_fdata()[:, :, 0].T, Image.open("out/same.png"))
