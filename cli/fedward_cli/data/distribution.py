@@ -27,6 +27,8 @@ _FEWEST_PATIENTS = 2
 _AMPLE_PATIENTS = 10
 """The patients that a skew leaves to each site, if that is at most half of the smallest share."""
 _MOST_DRAWS = 100
+_MOST_NAMED = 100
+"""The faulty cases or patients that an error names. With more, the column is probably the wrong one."""
 
 Patient: TypeAlias = str | None
 Places: TypeAlias = dict[Patient, str]
@@ -146,14 +148,8 @@ def _by_value(patients: _Patients, cases: Sequence[Case], column: Column) -> Pla
     """
     origin = f"--by {column.name}"
     counts = column.by_patient(cases)
-    if lacking := [case.name for case in cases if not counts[case.patient]]:
-        raise InputError(f"{origin}: these cases have no value: {listed(lacking, 3)}; fill in the column")
-    for patient, own in counts.items():
-        if len(own) > 1:
-            raise InputError(
-                f"{origin}: the patient {patient} has the values {listed(sorted(own))}, but can be at only one site; "
-                "give all their cases the same value"
-            )
+    if faults := list(_faults_of_values(counts, cases)):
+        raise InputError(*(f"{origin}: {fault}" for fault in faults))
     values = {patient: next(iter(own)) for patient, own in counts.items()}
     names = _names_of_values(column.name, sorted(set(values.values()), key=class_name))
     if unused := sorted(names.keys() - {values[patient] for patient in patients.training}):
@@ -163,6 +159,17 @@ def _by_value(patients: _Patients, cases: Sequence[Case], column: Column) -> Pla
         )
     everyone = [*patients.training, *patients.validation]
     return {patient: name for value, name in names.items() for patient in everyone if values[patient] == value}
+
+
+def _faults_of_values(counts: Mapping[Patient, Counter[str]], cases: Sequence[Case]) -> Iterator[str]:
+    """Yield a message on the cases without a value, and one on the patients with several, so that one edit will do."""
+    if lacking := [case.name for case in cases if not counts[case.patient]]:
+        yield f"these cases have no value: {listed(lacking, _MOST_NAMED)}; fill in the column"
+    if divided := [f"{patient} ({listed(sorted(own))})" for patient, own in counts.items() if len(own) > 1]:
+        yield (
+            f"these patients have several values, but can be at only one site: {listed(divided, _MOST_NAMED)}; "
+            "give all their cases the same value"
+        )
 
 
 def _sites_of_test_patients(places: Places, cases: Sequence[Case], column: Column) -> Places:

@@ -68,6 +68,7 @@ class SplitResult:
         notices: Warnings about the source, and about the classes of the parts.
         targets: The classification targets of the parts; empty for segmentation.
         declared_test_cases: The number of copied cases that the source declares as test cases.
+        are_targets_certain: False if nobody has named a target, so that `targets` are the columns that could be one.
     """
 
     parts: dict[str, Part]
@@ -75,6 +76,7 @@ class SplitResult:
     notices: list[Notice]
     targets: tuple[str, ...] = ()
     declared_test_cases: int = 0
+    are_targets_certain: bool = True
 
 
 def split_dataset(
@@ -174,7 +176,7 @@ def split_dataset(
         notices += classes.notices(groups, own_targets)
     left_out = problems_of(checked.read, folder.unopened)
     tested = sum(case.side == TEST for case in cases)
-    return SplitResult(parts, left_out, notices, own_targets or folder.targets, tested)
+    return SplitResult(parts, left_out, notices, own_targets or folder.targets, tested, are_targets_certain)
 
 
 def _open_with_test_cases(source: Path, selection: Selection) -> Dataset:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import textwrap
 from collections import Counter
@@ -26,6 +27,8 @@ from fedward_protocol.text import listed, per_axis
 Fact = tuple[str, str]
 """A topic and its text. Without a topic, the text is a further line that must not be wrapped."""
 
+_DEMOGRAPHICS = re.compile(r"(?<![a-z])(age|sex|gender)(?![a-z])", re.IGNORECASE)
+"""Columns that describe a patient, and that a study rarely wants to predict."""
 _WIDTH = 100
 _INDENT = 12
 _MOST_OF_A_CODE = 4
@@ -127,7 +130,13 @@ def split_text(result: SplitResult) -> str:
     lines += _notices("left out", result.left_out)
     lines += _notices("warning", [each for each in result.notices if each.code not in TABULATED])
     folder = next(iter(result.parts.values())).folder.parent
-    options = [word for name in result.targets for word in ("--target", name)]
+    targets = result.targets
+    if len(targets) > 1 and not result.are_targets_certain:
+        suggested = next((name for name in targets if not _DEMOGRAPHICS.search(name)), targets[0])
+        choice = f"Any of these columns can be a --target, and the command below is an example: {', '.join(targets)}."
+        lines.append(textwrap.fill(visible(choice), _WIDTH))
+        targets = (suggested,)
+    options = [word for name in targets for word in ("--target", name)]
     if result.declared_test_cases and TEST not in result.parts:
         options += ["--test-fraction", str(ANY_TEST_FRACTION)]
     command = visible(f"  {shlex.join(['fedward', 'run', str(folder), *options])}")

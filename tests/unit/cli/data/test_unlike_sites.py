@@ -46,6 +46,24 @@ def test_each_centre_becomes_a_site_and_the_test_patients_stay_the_same(command,
     assert random.notices == []
 
 
+@pytest.mark.parametrize(("given", "suggested"), [((), ("dx",)), (("sex", "dx"), ("sex", "dx"))])
+def test_the_next_command_has_one_target_unless_several_were_given(command, tmp_path, given, suggested):
+    source = site(tmp_path / "all", sex="FFMM" * 2, dx="ab" * 4, grade="11112222")
+    printed = command("data", "split", source, tmp_path / "out", "--sites=2", *(f"--target={name}" for name in given))
+    assert printed.out.endswith(f"{tmp_path / 'out'} {' '.join(f'--target {name}' for name in suggested)}\n")
+    assert ("sex, dx, grade" in printed.out) == (not given)
+
+
+def test_one_error_names_all_patients_without_exactly_one_site():
+    cases = [Case(f"{number}{view}", {}, None, patient=f"P{number}") for number in range(12) for view in "xy"]
+    centres = Column("centre", {case.name: case.name[-1] for case in cases[:-2]})
+    with pytest.raises(InputError) as raised:
+        distribute(cases, [1], column=centres)
+    lacking, divided = raised.value.messages
+    assert "11x, 11y" in lacking
+    assert all(f"P{number} (x, y)" in divided for number in range(11))
+
+
 @pytest.mark.parametrize("options", [{}, {"skew": 0.001, "sites": 2}])
 def test_a_column_divides_a_data_set_with_masks_and_keeps_them(tmp_path, options):
     rows = "".join(f"{name},{('train', 'other')[number % 2]}\n" for number, name in enumerate(sites.NAMES))
@@ -110,7 +128,7 @@ def test_a_seed_gives_the_same_sites_in_every_release():
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"by": "moved"}, "the patient P0 has the values x, y"),
+        ({"by": "moved"}, r"only one site: P0 \(x, y\);"),
         ({"by": "partly"}, "have no value: all004, all005"),
         ({"by": "absent"}, "no table"),
         ({"by": "centre", "sites": 2}, "leave out --sites"),
