@@ -71,6 +71,8 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
     for label in split.labels or [""]:
         pooled, within = split.get("", AUC, label), split.get("", WITHIN_SITES, label)
         sites = [matrix for site in split.sites if (matrix := split.matrices.get((site, label)))]
+        if not _have_enough_patients(sites):
+            continue
         if pooled is None or (of_hospital := _auc_of_hospital(sites)) < _TELLING_HOSPITAL:
             continue
         start = f"The pooled {split.name(AUC, label)} ({split.term}) is {number(pooled.value, pooled)}"
@@ -92,6 +94,16 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
         return None
     _, message, remedy = max(warnings)
     return Finding(code="HospitalRecognised", message=message, remedy=remedy)
+
+
+def _have_enough_patients(sites: Sequence[Confusion]) -> bool:
+    """Return whether the sites together have enough positive and negative patients to compare their prevalences.
+
+    One or two patients with a finding are often at the same hospital by chance.
+    """
+    positives = sum(site.sensitivity.patients or site.positives for site in sites if site.sensitivity)
+    negatives = sum(site.specificity.patients or site.negatives for site in sites if site.specificity)
+    return min(positives, negatives) >= FEWEST_PATIENTS
 
 
 def _auc_of_hospital(sites: Sequence[Confusion]) -> float:

@@ -13,6 +13,7 @@ from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number, plural
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.networks.table import FALLBACK_CLASSIFIER, network_named
+from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.region_metrics import MOST_VOLUME_RATIO, TOO_LARGE, TOO_MANY_PIECES
 
 _LEARNT = 0.2
@@ -98,10 +99,18 @@ def _known_cause(result: Result, filters: Filters) -> str:
 
 
 def _overall_or_by_site(split: SplitScores, metric: str, label: str = "") -> list[Score]:
-    """Return the score of all sites. If there is none, return those of the single sites, which can still be poor."""
-    if overall := split.get("", metric, label):
-        return [overall]
-    return [score for site in split.sites if (score := split.get(site, metric, label))]
+    """Return the score of all sites. If there is none, return those of the single sites, which can still be poor.
+
+    Scores of too few patients are left out.
+    """
+    overall = split.get("", metric, label)
+    scores = [overall] if overall else [score for site in split.sites if (score := split.get(site, metric, label))]
+    return list(filter(_has_enough_patients, scores))
+
+
+def _has_enough_patients(score: Score) -> bool:
+    """Return whether a score may cause a warning. One or two poor results say little about a model."""
+    return score.patients is None or score.patients >= FEWEST_PATIENTS
 
 
 def _at_site(score: Score) -> str:
@@ -130,7 +139,8 @@ def _unlearnt_classes(split: SplitScores) -> str:
     if only := split.matrices.get(("", "")):
         negative, positive = split.two_classes
         sides = {f"the class {positive}": only.sensitivity, f"the class {negative}": only.specificity}
-    poor = [f"{name} ({_found(score)})" for name, score in sides.items() if score and score.value < _LEARNT]
+    judged = {name: score for name, score in sides.items() if score and _has_enough_patients(score)}
+    poor = [f"{name} ({_found(score)})" for name, score in judged.items() if score.value < _LEARNT]
     if not poor:
         return ""
     return f"The model largely fails to detect {show_names(poor)} in the {split.term} cases."

@@ -152,6 +152,8 @@ def test_the_interval_of_kappa_covers_the_true_value(patients):
         (SITES, GRADE["classes"], [1], "grade 1 (0 of 39 cases)"),
         (SITES, GRADE["classes"], [], None),
         ({"north": (30, 10)}, ["benign", "malignant"], [1], "malignant (0 of 10 cases)"),
+        ({"north": (30, 3)}, ["benign", "malignant"], [1], "malignant (0 of 3 cases)"),
+        ({"north": (30, 2)}, ["benign", "malignant"], [1], None),
         ({"north": (30, 10)}, ["benign", "malignant"], [0], "benign (0 of 30 cases)"),
     ],
 )

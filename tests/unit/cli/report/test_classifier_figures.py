@@ -277,6 +277,13 @@ def test_scores_that_only_recognise_the_hospital_get_a_warning(tmp_path, sizes, 
         assert f"the hospital alone gives an AUC of {of_hospital:.2f}" in text
 
 
+@pytest.mark.parametrize(("patients", "is_warned"), [(2, False), (3, True)])
+def test_a_hospital_is_not_recognised_by_two_patients_however_many_scans_they_have(tmp_path, patients, is_warned):
+    north = {"positives": patients, "negatives": 10, "skill": 0, "shift": 3, "cases_each": 2}
+    study(tmp_path, sites={"north": north, "south": {"positives": 0, "negatives": 90, "shift": -3}})
+    assert ("HospitalRecognised" in [each.code for each in read_result(tmp_path).findings]) == is_warned
+
+
 def test_a_good_model_gets_no_warning_although_the_hospitals_have_other_patients(tmp_path):
     study(tmp_path, sites={"north": {"positives": 80, "negatives": 20}, "south": {"positives": 20, "negatives": 80}})
     assert not any("recognise the hospital instead" in text for text in texts(tmp_path))

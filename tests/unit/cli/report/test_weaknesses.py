@@ -66,6 +66,14 @@ def test_only_the_validation_of_a_training_leads_to_advice_on_tuning(split, roun
         assert "add rounds" not in text
 
 
+@pytest.mark.parametrize("poor", FINDINGS)
+@pytest.mark.parametrize("patients", [2, 3])
+def test_a_weakness_needs_three_patients(patients, poor, tmp_path):
+    counted = tuple(score.model_copy(update={"patients": patients}) for score in scores("validation", poor))
+    summary, *_ = texts(tmp_path, GOOD, scores=counted)
+    assert (FINDINGS[poor][1] in summary) == (patients == 3)
+
+
 @pytest.mark.parametrize("other", ["external", "test"])
 def test_another_split_does_not_hide_the_advice_from_the_validation(other, tmp_path):
     for text in texts(tmp_path, GOOD, scores=scores(other, "dice_cyst") + scores("validation", "dice_cyst")):
