@@ -22,6 +22,8 @@ from fedward_cli.prediction.log import Log
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.output import SCRATCH_PREFIX, first_file, note_of
 from fedward_cli.prediction.writer import Writer, settings_of
+from fedward_cli.records.result import ClassifiedTarget
+from fedward_cli.report.thresholds import RULE, tabulated, threshold_table
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.unlabelled import with_distinct_names
 from fedward_protocol import classifier
@@ -50,7 +52,7 @@ def predict(model: TrainedModel, options: Options) -> bool:
     writer = Writer(table, page_file, cases, settings, overwrite=options.overwrite)
     log = options.log
     rules = list(_decision_rules(model))
-    for line in rules:
+    for line in _rule_lines(model, rules):
         log.say(line)
     found.show(log, model.plan.data.modalities)
     for warning in masks.warnings if masks else ():
@@ -108,6 +110,25 @@ def _named_after_files(cases: Sequence[Case]) -> list[Case]:
         is_one_file = len(files) == 1 and not isinstance(case, DicomCase)
         named.append((files.pop() if is_one_file else Path(case.name).absolute(), case))
     return with_distinct_names(named)
+
+
+def _rule_lines(model: TrainedModel, rules: Sequence[str]) -> list[str]:
+    """Return the lines that print the `rules` of the model's targets. Many thresholds share a table."""
+    chosen = classifier.thresholds_by_target(model.plan.data, model.thresholds)
+    targets = [
+        ClassifiedTarget(
+            name=target.name,
+            classes=target.classes or (),
+            threshold=chosen.get(number),
+            is_threshold_given=target.threshold is not None,
+        )
+        for number, target in enumerate(model.plan.data.targets or ())
+    ]
+    table = threshold_table(targets)
+    if not table:
+        return list(rules)
+    others = [rule for rule, target in zip(rules, targets, strict=True) if target not in tabulated(targets)]
+    return [*others, RULE, *table.lines()]
 
 
 def _decision_rules(model: TrainedModel) -> Iterator[str]:

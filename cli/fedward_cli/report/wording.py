@@ -11,8 +11,9 @@ from fedward_cli.records import Result, Score, Split
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import OF_SITES, split_name
 from fedward_cli.records.scores import UNBOUNDED, OverlapState
+from fedward_cli.report import thresholds
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
-from fedward_cli.report.table import UNKNOWN
+from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.classifier import show_threshold
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
@@ -75,8 +76,16 @@ def axis_title(name: str, result: Result) -> str:
     return f"{text}, lower is better" if result.direction_of(metric) < 0 else text
 
 
+def threshold_table(result: Result) -> Table:
+    """Return the table that follows the `decisions`. It is empty unless a classifier has many thresholds."""
+    return thresholds.threshold_table(result.decision_rule.targets if result.decision_rule else ())
+
+
 def decisions(result: Result) -> list[str]:
-    """Return a sentence for each target of a classifier: its classes, and how one of them is predicted."""
+    """Return a sentence for each target of a classifier: its classes, and how one of them is predicted.
+
+    The targets in the `threshold_table` share the last sentence.
+    """
     sentences = []
     targets = result.decision_rule.targets if result.decision_rule else ()
     for target in targets:
@@ -84,6 +93,8 @@ def decisions(result: Result) -> list[str]:
             sentences.append(f"{target.name}: the model predicts the most probable of {', '.join(target.classes)}.")
             continue
         negative, positive = target.classes
+        if thresholds.tabulated(targets):
+            continue
         rule = "0.5, the default, because no threshold could be chosen on the validation set"
         if target.threshold is not None and target.is_threshold_given:
             rule = f"{show_threshold(target.threshold)}, a threshold that was fixed before this job"
@@ -97,7 +108,7 @@ def decisions(result: Result) -> list[str]:
             f"{target.name}: the positive class is {positive}, and the negative class is {negative}. The model "
             f"predicts {positive} if its probability is at least {rule}."
         )
-    return sentences
+    return [*sentences, thresholds.RULE] if thresholds.tabulated(targets) else sentences
 
 
 def figure(score: Score | None, *, names_interval: bool = False) -> str:

@@ -111,6 +111,8 @@ def _scores(result: Result, folder: Path) -> Iterator[str | Table]:
     if not shown:
         yield "No site reported a score of this model."
     yield from wording.decisions(result)
+    if thresholds := wording.threshold_table(result):
+        yield thresholds
     yield from _checkpoint(result)
     for site in result.sites if result.rounds_planned == 0 and not result.is_built_in else ():
         means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
