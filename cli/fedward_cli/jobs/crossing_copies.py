@@ -27,7 +27,7 @@ def describe_exposure(pairs: Pairs, external_sites: Collection[str] = ()) -> str
     """Count and name the `exposed_cases`. The text must stay on this machine."""
     exposed = exposed_cases(pairs, external_sites)
     if not exposed:
-        return "Held-out cases whose near-duplicate the model would see, as a new job divides them: none found"
+        return "Held-out cases whose near-duplicate the model would see in a new job: none found"
     counts = Counter(exposed.values())
     counted = " and ".join(f"{counts[split]} in {split}" for split in (TEST, VALIDATION) if counts[split])
     has_sites = len({each.site for pair in pairs for each in pair}) > 1

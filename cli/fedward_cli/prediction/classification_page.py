@@ -78,7 +78,7 @@ class HeatMapsPage(RankedPage):
             return f"Predicted: {names[position]}. The model gives {names[1]} {shown[1]}; the threshold is {limit}."
         others = (each for each in range(len(names)) if each != position)
         rival = max(others, key=lambda each: probabilities[each])
-        return f"Predicted: {names[position]} ({shown[position]}), before {names[rival]} ({shown[rival]})."
+        return f"Predicted: {names[position]} ({shown[position]}). The runner-up is {names[rival]} ({shown[rival]})."
 
 
 def _margin(probabilities: Sequence[float], threshold: float | None) -> float:

@@ -151,7 +151,7 @@ def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iter
     colours = {index for index, name in enumerate(names) if colour_index(name) is not None}
     colour_pairs = set(combinations(sorted(colours), 2))
     if colour_pairs and colour_pairs <= set(equal):
-        text = "the picture is grey, but the model takes colours; give the original in colour"
+        text = "the image is greyscale, but the model expects RGB; use the original colour image"
         yield ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
     for copies in describe_copies(names, equal):
         text = f"{copies}; give each its own file"

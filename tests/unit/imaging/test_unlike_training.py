@@ -66,7 +66,7 @@ def segmentation_plan(channels, **training):
         (("image",), EIGHT_BITS, noise(0, 4095), "pictures of 8 bits"),
         (RGB, ZSCORE, noise(0, 255, 3), None),
         (RGB, ZSCORE, noise(0, 255, 2)[[0, 1, 1]], None),
-        (RGB, ZSCORE, noise(0, 255)[[0, 0, 0]], "the picture is grey"),
+        (RGB, ZSCORE, noise(0, 255)[[0, 0, 0]], "the image is greyscale"),
         (("t1", "flair"), ZSCORE, noise(0, 900)[[0, 0]], "t1n and t2f are the same image"),
     ],
 )

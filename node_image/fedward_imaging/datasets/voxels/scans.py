@@ -364,7 +364,7 @@ def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCod
         findings.add(NoticeCode.COLOUR_DROPPED)
         return np.asarray(values @ LUMA)
     if expected is not None and count > expected:
-        remedy = f"save each time point as a file of its own; of channels, keep {expected}, or name each for training"
+        remedy = f"save each time point as a file; if they are channels, keep only {expected} or name them all"
         raise unreadable(f"{name} has {count} volumes instead of {expected}", remedy)
     if (volume.channel or 0) >= count:
         raise RefusedError(Reason.MODALITY_MISSING, f"an image has {count} channels, too few to hold {name}")
