@@ -54,7 +54,12 @@ class Stack:
 
 
 def select_stack(
-    series: Series, select: Mapping[str, str | float] | None = None, *, drawn: Images = frozenset(), crop: bool = True
+    series: Series,
+    select: Mapping[str, str | float] | None = None,
+    *,
+    drawn: Images = frozenset(),
+    crop: bool = True,
+    use_captures: bool = False,
 ) -> Stack:
     """Find the one volume of a series. Pixels are read only to confirm that two files are copies.
 
@@ -63,6 +68,7 @@ def select_stack(
         select: values by the names in `SELECTORS`. Echoes, acquisitions and time points count from 1; -1 is the last.
         drawn: the images that have contours, for the value `DRAWN`.
         crop: keep only the image region of an ultrasound picture.
+        use_captures: read a secondary capture as a photograph, although it may be a screenshot.
 
     Raises:
         DicomError: there is no volume, more than one, or an incomplete one.
@@ -72,7 +78,7 @@ def select_stack(
         raise DicomError(f"images cannot be selected by {unknown[0]}; use {', '.join(SELECTORS)}")
     slices, notes = _candidates(series)
     if series.is_picture:
-        return _picture(series, slices, crop)
+        return _picture(series, slices, crop, use_captures)
 
     for name, split in DIMENSIONS.items():
         if str(select.get(name)).lower() == DRAWN:
@@ -130,7 +136,9 @@ def addresses(series: Series) -> dict[tuple[str, int], set[Address]]:
     return dict(found)
 
 
-def _picture(series: Series, slices: list[Slice], crop: bool) -> Stack:
+def _picture(series: Series, slices: list[Slice], crop: bool, use_captures: bool) -> Stack:
+    if series.may_be_screenshot and not use_captures:
+        raise DicomError("the image may be a screenshot; for a photograph in colour or grey, set useCaptures: true")
     if len(slices) > 1:
         raise DicomError("different pictures have the same UID; export them with distinct UIDs")
     [picture] = slices

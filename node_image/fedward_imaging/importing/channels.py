@@ -126,7 +126,9 @@ def _choose_stacks(
     for name, rule in channels.items():
         for series in fitting[name]:
             try:
-                candidates[name].append(select_stack(series, rule.select, drawn=drawn_images, crop=rule.crop))
+                # A capture fits a channel only if the rules ask for it.
+                stack = select_stack(series, rule.select, drawn=drawn_images, crop=rule.crop, use_captures=True)
+                candidates[name].append(stack)
             except DicomError as error:
                 choice.failed.append((series, str(error)))
     found = [(name, stack) for name, stacks in candidates.items() for stack in stacks]

@@ -84,7 +84,7 @@ def test_a_jpeg_with_adobes_marker_is_converted_once(tmp_path):
 )
 def test_jpegs_of_other_programs_have_the_colours_that_pydicom_reads(tmp_path, name):
     image = pydicom.dcmread(BUNDLED / f"{name}.dcm")
-    image.Modality = "GM"
+    image.update({"Modality": "GM", "SOPClassUID": uid.VLMicroscopicImageStorage})
     image.save_as(tmp_path / "photo")
     np.testing.assert_allclose(colours_in(tmp_path / "photo"), image.pixel_array, atol=1)
 
