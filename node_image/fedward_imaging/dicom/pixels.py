@@ -162,7 +162,7 @@ class Decoder:
         if self._syntax in uid.JPEG2000TransferSyntaxes:
             # The stream decides how its samples are arranged and transformed, whatever the header says.
             photometric = "RGB" if _has_colour_transform(self._streams[index]) else photometric
-            stated = {"planar_configuration": 0, "photometric_interpretation": photometric}
+            stated: dict[str, Any] = {"planar_configuration": 0, "photometric_interpretation": photometric}
             return pixel_array(self._dataset, index=index, **stated)
         if not self._streams:
             samples = 2 if photometric == "YBR_FULL_422" else 3
