@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.frames import SCOUT_TYPES, Frame
 from fedward_imaging.dicom.headers import RADIOGRAPHS, Header, SeriesInfo
+from fedward_imaging.dicom.photographs import PHOTOGRAPHS
 from fedward_imaging.dicom.pixels import Decoder, read_plain
 from fedward_imaging.dicom.scattered import join_scattered
 from fedward_protocol.datasets.identifiers import loose
@@ -74,7 +75,7 @@ class Series:
             return ""
         if self.headers[0].is_ultrasound:
             return "" if self.is_picture else "ultrasound loops; export the frames that are needed as single pictures"
-        if all(header.may_be_photograph for header in self.headers):
+        if modality in PHOTOGRAPHS and all(header.may_be_photograph for header in self.headers):
             return f"{modality} videos; export the frames that are needed as single images"
         if all(header.origin == "screen" and not header.is_slice for header in self.headers):
             return f"{modality} screenshots and scanned documents"
@@ -126,7 +127,7 @@ def group_series(headers: Iterable[Header]) -> list[Series]:
     """Group headers and drop further copies of a file. The result does not depend on their order."""
     groups: dict[str, list[Header]] = defaultdict(list)
     headers = list(headers)
-    volumes = {header.info.series_uid for header in headers if header.origin and header.is_slice}
+    volumes = {header.info.series_uid for header in headers if header.is_slice}
     for header in headers:
         # Within a volume, an image without a position is a faulty slice or an overview.
         is_from_camera = header.may_be_photograph and header.info.series_uid not in volumes

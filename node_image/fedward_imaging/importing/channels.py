@@ -28,7 +28,6 @@ _MODALITIES = {
     **dict.fromkeys(("xray", "x-ray", "cr", "dx"), "XRAY"),
     **dict.fromkeys(("us", "ultrasound"), "US"),
     "mg": "MG",
-    **{modality.lower(): modality for modality in PHOTOGRAPHS},
 }
 _OTHER_CONTENT = {
     "raw": "unprocessed radiographs beside processed ones; to take them, set content: raw",
@@ -70,7 +69,9 @@ def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, Serie
     modalities = {name: _modality_of(name) for name in names}
     if len(names) > 1 and len(set(modalities.values()) - {"*"}) < len(names):
         raise DicomError(f"the model needs {', '.join(names)}; give --rules that say which series each of them is")
-    return {name: SeriesRule(modality=(modality,)) for name, modality in modalities.items()}
+    # A name such as OP admits photographs, but does not demand them: it can also mean an opposed-phase MRI.
+    cameras = {name: PHOTOGRAPHS & {plain_channel(name).upper()} for name in names}
+    return {name: SeriesRule(modality=(modality, *cameras[name])) for name, modality in modalities.items()}
 
 
 def with_optional(channels: Mapping[str, SeriesRule], *, optional: bool) -> dict[str, SeriesRule]:
@@ -99,7 +100,7 @@ def choose_scans(
         drawn: the keys of series with contours, which are preferred where several fit a channel.
         drawn_images: the images with contours, for rules that select the drawn volume.
         trust_positions: channels need not share a frame of reference.
-        use_captures: secondary captures are photographs, and no screenshots.
+        use_captures: take secondary captures as photographs, although they may be screenshots.
     """
     choice = SeriesChoice()
     fitting = _fitting_series(study, channels, drawn, choice, use_captures)
@@ -261,7 +262,7 @@ def _why_photograph_is_unfit(series: Series, channel: str, rule: SeriesRule, use
     asks_for_captures = use_captures or (is_colour and is_named and modality not in PHOTOGRAPHS)
     if series.may_be_screenshot and not asks_for_captures:
         return series.why_no_scan
-    if not (is_colour or is_named or _modality_of(channel) == modality):
+    if not is_named:
         # Photographs of the face or a wound are often filed beside other scans.
         return f"photographs; to take them, set modality: {modality!r} in the rules"
     header = series.headers[0]

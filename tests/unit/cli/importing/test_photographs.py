@@ -10,6 +10,9 @@ from hack.dicom_files import save, write_seg, write_series
 from pydicom import uid
 from tests.photographs import PHOTOGRAPH, write_photograph
 
+from fedward_imaging.dicom.headers import read_header
+from fedward_imaging.dicom.series import group_series
+
 OTHER = PHOTOGRAPH[::-1].copy()
 GREY = PHOTOGRAPH[..., 0].copy()
 CAPTURE = {"SOPClassUID": uid.SecondaryCaptureImageStorage}
@@ -156,3 +159,28 @@ def test_a_damaged_photograph_is_reported_and_spares_the_others_of_its_series(ru
     (source / "damaged").write_bytes((source / "damaged").read_bytes()[:kept])
     assert "problem (1): a file is cut short" in run(code=1)
     assert np.array_equal(imported(out), [PHOTOGRAPH])
+
+
+@pytest.mark.parametrize("conditions", ["{}", "{description: neck}", "{modality: '*'}"])
+def test_a_photograph_does_not_join_ultrasound_in_colour_unless_its_modality_is_named(run, source, out, conditions):
+    doppler = {"SOPClassUID": uid.UltrasoundImageStorage, "SeriesInstanceUID": "1.9"}
+    write_photograph(source / "doppler", modality="US", SeriesDescription="neck", **doppler)
+    write_photograph(source / "face", OTHER, "XC", SeriesDescription="neck")
+    assert "left out (1): photographs; to take them, set modality: 'XC'" in run(rules=in_colour(conditions))
+    assert np.array_equal(imported(out), [PHOTOGRAPH])
+
+
+def test_a_screenshot_within_a_ct_series_stays_one_of_its_files(source):
+    # Earlier releases have counted it, and a later import takes a series with fewer files for an incomplete one.
+    slices = write_series(source, VOLUME)
+    write_photograph(source / "screenshot", modality="OT", SeriesInstanceUID=slices[0].SeriesInstanceUID)
+    [series] = group_series(map(read_header, source.iterdir()))
+    assert len(series.headers) == len(slices) + 1
+
+
+@pytest.mark.parametrize(("modality", "advice"), [("ES", "as single images"), ("OT", "convert them to NIfTI")])
+def test_only_the_frames_of_a_camera_are_called_a_video(run, source, modality, advice):
+    image = write_photograph(source / "frames", GREY, modality)
+    image.set_pixel_data(np.stack([GREY, GREY]), "MONOCHROME2", 8)
+    save(image)
+    assert advice in run(code=2)

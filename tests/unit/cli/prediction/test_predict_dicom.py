@@ -164,6 +164,17 @@ def test_a_photograph_gives_the_result_of_its_png_and_a_screenshot_gives_none(ca
     assert predict(model, "export/report.dcm", "--out=captures", "--rules=rules.yaml") == 0
 
 
+def test_a_channel_named_op_takes_an_opposed_phase_mri_as_well_as_a_photograph():
+    write_series(Path("export/dixon"), IMAGE[:, :, 0], modality="MR")
+    write_photograph("export/eye.dcm")
+    write_photograph("export/face.dcm", modality="XC")
+    assert predict(untrained(("OP",), patch=[16, 16]), "export", "--out=out") == 0
+    cases = {row["case"] for row in table(Path("out"))}
+    assert len(cases) == 2
+    assert "eye" in cases
+    assert "face" not in cases
+
+
 def test_an_imported_photograph_gives_the_result_of_its_png(command):
     write_photograph("export/eye.dcm")
     Image.fromarray(PHOTOGRAPH).save("same.png")
