@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from pydantic import AwareDatetime, ConfigDict, Field, RootModel, ValidationError
 
 from fedward_protocol.files import write_file
+from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Frozen, JobIdentity, Name
 
 DEFAULT_KEEP = 10
@@ -57,6 +58,7 @@ class Receipt(_Stored):
         files: The files that the site has stored completely, by name.
         problem: The code of the reason why the model's file is not in `files`; empty if there is no problem.
         thresholds: A classifier's decision thresholds, by the key of a class.
+        sites: The sites that made the model; None if the hub or the gateway was older than release 0.11.
     """
 
     version: Literal[1] = 1
@@ -70,6 +72,7 @@ class Receipt(_Stored):
     files: dict[str, KeptFile]
     problem: Annotated[str, Field(pattern=r"^[A-Za-z]*$")] = ""
     thresholds: dict[str, Probability] = Field({}, exclude_if=lambda value: not value)
+    sites: ModelSites | None = Field(None, exclude_if=lambda value: value is None)
 
     def with_file(self, name: str, file: KeptFile) -> Receipt:
         """Return a copy of the receipt that lists one more complete file."""

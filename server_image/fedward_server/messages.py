@@ -265,7 +265,10 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
             last = pb.Evaluate(model=model_ref(latest), contributed_round=contributed, sample=state.awaits_samples)
             return pb.HubMessage(evaluate=last)
         case Phase.COMPLETED if state.best is not None:
-            return pb.HubMessage(finish=pb.Finish(model=model_ref(state.best), thresholds=state.thresholds))
+            sites = state.best_sites.message()
+            return pb.HubMessage(
+                finish=pb.Finish(model=model_ref(state.best), thresholds=state.thresholds, sites=sites)
+            )
     return pb.HubMessage(wait=pb.Wait(why=why))
 
 
@@ -326,6 +329,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         status.latest.CopyFrom(model_ref(state.latest))
     if state.best is not None:
         status.best.CopyFrom(model_ref(state.best))
+        status.best_sites.CopyFrom(state.best_sites.message())
     if state.failure is not None:
         status.failure.CopyFrom(_failure_message(state.failure))
     return status

@@ -10,6 +10,7 @@ from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.label_check.evidence import Evidence, evidence_of_scores
 from fedward_protocol.label_check.verdicts import LabelJudgement, judge
 from fedward_protocol.members import Members
+from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.estimates.histograms import Histogram
@@ -217,6 +218,17 @@ class JobState:
     def thresholds(self) -> dict[str, float]:
         """Each class's decision threshold for the best model: the plan's, or else the one chosen in validation."""
         return {**self.best_thresholds, **given_thresholds(self.plan.data)}
+
+    @property
+    def best_sites(self) -> ModelSites:
+        """The sites that made and scored the best model."""
+        number = self.best.round if self.best else 0
+        if not number:
+            return ModelSites()
+        parts = self.best_parts or {name: site.part.update.round for name, site in self.sites.items() if site.part}
+        last = {site: parts.get(site, 0) for site in self.plan.training_sites}
+        missing = {site: each for site, each in last.items() if each < number}
+        return ModelSites(trained=tuple(site for site in last if site not in missing), missing=missing)
 
     @property
     def dismissed_sites(self) -> frozenset[str]:

@@ -44,6 +44,7 @@ from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.label_check.verdicts import not_reported
+from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.privacy import shared_noise
@@ -169,7 +170,11 @@ def result_of(
         metric=plan.evaluation.metric,
         direction=plan.evaluation.direction,
         model=ModelRecord(
-            round=model.round, digest=model.digest.hex(), nbytes=model.nbytes, parameters=ending.parameters
+            round=model.round,
+            digest=model.digest.hex(),
+            nbytes=model.nbytes,
+            parameters=ending.parameters,
+            sites=ModelSites.read(status.best_sites, plan) if status.HasField("best_sites") else None,
         )
         if model
         else None,

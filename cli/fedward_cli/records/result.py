@@ -23,6 +23,7 @@ from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, Mistaken
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Ancestor
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
@@ -140,6 +141,8 @@ class ModelRecord(Record):
 
     It differs for a linear head, which is delivered without its solver's state and exact statistics.
     """
+    sites: ModelSites | None = Field(None, exclude_if=lambda value: value is None)
+    """The sites that made and scored the model; None if a release before 0.11 ran the job."""
 
 
 class Network(Record):

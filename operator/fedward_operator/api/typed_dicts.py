@@ -146,6 +146,8 @@ class ModelInStatusDict(TypedDict, total=False):
     sha256: str
     score: float
     thresholds: dict[str, float]
+    sites: list[str]
+    missingSites: list[str]
 
 
 @final

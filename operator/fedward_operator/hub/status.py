@@ -245,6 +245,10 @@ def _model(progress: pb.JobStatus | None) -> ModelInStatusDict | None:
         shown["score"] = round(progress.best_score, 6)
     if progress.thresholds:
         shown["thresholds"] = dict(progress.thresholds)
+    if progress.best_sites.trained:
+        shown["sites"] = list(progress.best_sites.trained)
+    if progress.best_sites.missing:
+        shown["missingSites"] = sorted(progress.best_sites.missing)
     return shown
 
 

@@ -1543,6 +1543,56 @@ class ModelRef(_message.Message):
 Global___ModelRef: _TypeAlias = ModelRef  # noqa: Y015
 
 @_typing.final
+class ModelSites(_message.Message):
+    """See fedward_protocol.model_sites. Releases before 0.11 do not send it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class MissingEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TRAINED_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
+    SCORED_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def trained(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def missing(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
+    @_builtins.property
+    def scored(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        trained: _abc.Iterable[_builtins.str] | None = ...,
+        missing: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        scored: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing", "scored", b"scored", "trained", b"trained"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ModelSites: _TypeAlias = ModelSites  # noqa: Y015
+
+@_typing.final
 class Patch(_message.Message):
     """A file that turns one model into the next (fedward_protocol.encodings.patches). FetchModel returns it by its digest."""
 
@@ -1581,6 +1631,7 @@ class Train(_message.Message):
     EVALUATE_FIELD_NUMBER: _builtins.int
     CONTRIBUTED_ROUND_FIELD_NUMBER: _builtins.int
     BEST_ROUND_FIELD_NUMBER: _builtins.int
+    LACKS_SITE_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     evaluate: _builtins.bool
     """evaluate `model` before training, and send the metrics with the update"""
@@ -1588,6 +1639,8 @@ class Train(_message.Message):
     """Only with model.local: the last aggregated round with an update of this site, or 0."""
     best_round: _builtins.int
     """only with model.local: of the best model so far, whose local tensors the site keeps"""
+    lacks_site: _builtins.bool
+    """`model` was made in a round without an update of this site"""
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
     def __init__(
@@ -1598,10 +1651,11 @@ class Train(_message.Message):
         evaluate: _builtins.bool = ...,
         contributed_round: _builtins.int | None = ...,
         best_round: _builtins.int = ...,
+        lacks_site: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "best_round", b"best_round", "contributed_round", b"contributed_round", "evaluate", b"evaluate", "model", b"model", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "best_round", b"best_round", "contributed_round", b"contributed_round", "evaluate", b"evaluate", "lacks_site", b"lacks_site", "model", b"model", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
     _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
@@ -1639,6 +1693,7 @@ class Evaluate(_message.Message):
     INITIAL_FIELD_NUMBER: _builtins.int
     THRESHOLDS_FIELD_NUMBER: _builtins.int
     SAMPLE_FIELD_NUMBER: _builtins.int
+    LACKS_SITE_FIELD_NUMBER: _builtins.int
     contributed_round: _builtins.int
     """as in Train"""
     test: _builtins.bool
@@ -1647,6 +1702,8 @@ class Evaluate(_message.Message):
     """With evaluation.sampleFraction: on the site's sample of its validation patients, like the evaluations in Train.
     Only the mean of the plan's metric then leaves. Its count is the site's weight: the number of all validation cases.
     """
+    lacks_site: _builtins.bool
+    """as in Train; never set for an external site"""
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
     @_builtins.property
@@ -1666,10 +1723,11 @@ class Evaluate(_message.Message):
         initial: Global___ModelRef | None = ...,
         thresholds: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
         sample: _builtins.bool = ...,
+        lacks_site: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model", "sample", b"sample", "test", b"test", "thresholds", b"thresholds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "lacks_site", b"lacks_site", "model", b"model", "sample", b"sample", "test", b"test", "thresholds", b"thresholds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
     _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
@@ -1723,6 +1781,7 @@ class Finish(_message.Message):
     MODEL_FIELD_NUMBER: _builtins.int
     KEPT_FILES_FIELD_NUMBER: _builtins.int
     THRESHOLDS_FIELD_NUMBER: _builtins.int
+    SITES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def model(self) -> Global___ModelRef:
         """the best model, or the last where none was evaluated"""
@@ -1735,16 +1794,19 @@ class Finish(_message.Message):
     def thresholds(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
         """as in JobStatus"""
 
+    @_builtins.property
+    def sites(self) -> Global___ModelSites: ...
     def __init__(
         self,
         *,
         model: Global___ModelRef | None = ...,
         kept_files: _abc.Iterable[_builtins.str] | None = ...,
         thresholds: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        sites: Global___ModelSites | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["model", b"model"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["model", b"model", "sites", b"sites"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_files", b"kept_files", "model", b"model", "thresholds", b"thresholds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_files", b"kept_files", "model", b"model", "sites", b"sites", "thresholds", b"thresholds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2503,6 +2565,7 @@ class JobStatus(_message.Message):
     EXCUSED_FIELD_NUMBER: _builtins.int
     LATEST_FIELD_NUMBER: _builtins.int
     BEST_FIELD_NUMBER: _builtins.int
+    BEST_SITES_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     UPDATED_AT_FIELD_NUMBER: _builtins.int
     ROUND_OPENED_AT_FIELD_NUMBER: _builtins.int
@@ -2558,6 +2621,8 @@ class JobStatus(_message.Message):
     @_builtins.property
     def best(self) -> Global___ModelRef: ...
     @_builtins.property
+    def best_sites(self) -> Global___ModelSites: ...
+    @_builtins.property
     def failure(self) -> Global___Refusal: ...
     @_builtins.property
     def metrics(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
@@ -2581,6 +2646,7 @@ class JobStatus(_message.Message):
         excused: Global___Excused | None = ...,
         latest: Global___ModelRef | None = ...,
         best: Global___ModelRef | None = ...,
+        best_sites: Global___ModelSites | None = ...,
         failure: Global___Refusal | None = ...,
         updated_at: _builtins.float = ...,
         round_opened_at: _builtins.float = ...,
@@ -2596,9 +2662,9 @@ class JobStatus(_message.Message):
         rounds_left_seconds: _builtins.float = ...,
         scoring_left_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "latest", b"latest", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "latest", b"latest", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__best_score: _TypeAlias = _typing.Literal["best_score"]  # noqa: Y015
     _WhichOneofArgType__best_score: _TypeAlias = _typing.Literal["_best_score", b"_best_score"]  # noqa: Y015

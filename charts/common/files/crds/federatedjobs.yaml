@@ -1531,13 +1531,27 @@ spec:
                     pattern: ^[0-9a-f]{64}$
                   score:
                     type: number
-                    description: Its evaluation.metric over the validation cases of all sites
+                    description: Its evaluation.metric over the validation cases of the sites that scored it
                   thresholds:
                     type: object
                     description: 'Of a classifier: the probability from which each class is predicted'
                     maxProperties: 256
                     additionalProperties:
                       type: number
+                  sites:
+                    type: array
+                    description: Sites whose updates were in the round that produced it
+                    maxItems: 256
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                  missingSites:
+                    type: array
+                    description: Other training sites of the job, to which it is not fitted
+                    maxItems: 256
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
               choices:
                 type: array
                 description: What model.auto chose, and why

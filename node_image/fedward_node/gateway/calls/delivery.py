@@ -39,6 +39,7 @@ from fedward_protocol.kept_models import (
     KeptFile,
     Receipt,
 )
+from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import chunk_data
@@ -133,6 +134,7 @@ class Deliveries:
             needs_local=bool(plan.model.local) and not is_untrained,
             files={PLAN: KeptFile(sha256=token.plan_digest, nbytes=len(text), round=model.round)},
             thresholds=_thresholds(plan, finish),
+            sites=ModelSites.read(finish.sites, plan) if finish.HasField("sites") else None,
         )
         try:
             await asyncio.to_thread(self._store.create, receipt, text)

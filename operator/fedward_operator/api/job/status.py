@@ -51,9 +51,17 @@ class ModelInStatus(Resource):
 
     round: int = Field(ge=0, description="Round that produced it")
     sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
-    score: float | None = Field(None, description="Its evaluation.metric over the validation cases of all sites")
+    score: float | None = Field(
+        None, description="Its evaluation.metric over the validation cases of the sites that scored it"
+    )
     thresholds: dict[str, float] | None = Field(
         None, max_length=256, description="Of a classifier: the probability from which each class is predicted"
+    )
+    sites: tuple[Name, ...] | None = Field(
+        None, max_length=256, description="Sites whose updates were in the round that produced it"
+    )
+    missing_sites: tuple[Name, ...] | None = Field(
+        None, max_length=256, description="Other training sites of the job, to which it is not fitted"
     )
 
 
