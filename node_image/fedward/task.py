@@ -54,6 +54,7 @@ class Task:
         evaluates: whether metrics of the received model are wanted.
         tests: whether the model is the final one, to be scored on the test cases; see `submit_test`.
         scores_sample: whether a built-in task scores only the validation patients of `evaluation.sampleFraction`.
+        was_absent: whether this site missed the round that made the received model, which may then not fit its cases.
         epochs: passes over the training data in this round; 0 where the task only evaluates or the job counts steps.
         steps: optimiser steps in this round; 0 where the task only evaluates or the job counts epochs.
         learning_rate: `training.optimizer.lr`, by the job's schedule over all rounds.
@@ -72,6 +73,7 @@ class Task:
         self.evaluates: bool = fields["evaluates"]
         self.tests: bool = fields.get("tests", False)
         self.scores_sample: bool = fields.get("scores_sample", False)
+        self.was_absent: bool = fields.get("was_absent", False)
         self._scores_file: str | None = fields.get("scores")
         self._has_test_metrics = is_external(self._job)  # none of its cases has trained or selected the model
         self.epochs: int = fields["epochs"]

@@ -68,6 +68,7 @@ class Calibration(Generic[T]):
         self._cases = {split: _described(cases, split, min_cases) for split in (TRAINING, VALIDATION)}
         self._features: dict[str, list[Floats]] = {split: [] for split in self._cases}
         self._is_on = sends_profiles(plan)
+        self._sites = len(plan.training_sites)
         has_scan_profile = self._is_on and plan.training.coarse_profile
         self._describe = _load_encoder() if has_scan_profile and any(self._cases.values()) else None
 
@@ -84,11 +85,16 @@ class Calibration(Generic[T]):
         if task.stopped:
             return
         profiles = read_profiles(network)
-        received = Profile.read(profiles[SCAN_PROFILE])
         patients = [case.patient for case in self._cases[TRAINING]]
+        reference = profiles[SCAN_PROFILE].copy()
         profiles[SCAN_PROFILE][:] = site_profile(np.stack(training), patients) if training else 0
+        if task.was_absent:
+            # The received profile lacks this site. Distances from it would inflate the limit of the next model, which
+            # has the site again, so that it would miss unusual scans.
+            reference += (profiles[SCAN_PROFILE] - reference) / self._sites
+        profile = Profile.read(reference)
         rows = profiles[VALIDATION_PROFILE]
-        rows[0] = distance_row(received.distances(np.stack(validation))) if received and validation else 0
+        rows[0] = distance_row(profile.distances(np.stack(validation))) if profile and validation else 0
         if region_rows is not None:
             rows[1:] = region_rows
         write_profiles(network, profiles)

@@ -291,7 +291,8 @@ class Agent:
         if self._cohort is not None:
             await self._cohort.finish()
         digest = finish.model.digest
-        table = await asyncio.to_thread(self._evaluations.write_table, digest, finish.thresholds)
+        is_fitted = self._site not in finish.sites.missing
+        table = await asyncio.to_thread(self._evaluations.write_table, digest, finish.thresholds, is_fitted=is_fitted)
         validation = self._state.evaluation(digest)
         validation = await asyncio.to_thread(self._evaluations.at_thresholds, validation, finish.thresholds)
         evaluations = {"validation": validation, "test": self._evaluations.test(digest)}
@@ -371,6 +372,7 @@ class Agent:
         evaluates = instruction.evaluate and known is None
         contributed = self._contributed_round(instruction)
         task = Task(instruction.round, model, draft, evaluates, contributed, best_round=instruction.best_round)
+        task = replace(task, was_absent=instruction.lacks_site)
         result = await self._run(replace(task, update_format=self._update_format(), scores_sample=is_sample))
         if task.evaluates:
             known = await self._store_evaluation(instruction.model, result, is_sample)
@@ -422,7 +424,7 @@ class Agent:
             return known
         model = await self._fetch(ref, ref.round)
         task = Task(ref.round, model, None, evaluates=True, contributed_round=self._contributed_round(instruction))
-        result = await self._run(replace(task, scores_sample=instruction.sample))
+        result = await self._run(replace(task, scores_sample=instruction.sample, was_absent=instruction.lacks_site))
         return await self._store_evaluation(ref, result, instruction.sample)
 
     async def _test(self, instruction: pb.Evaluate) -> pb.Evaluation:
@@ -431,7 +433,8 @@ class Agent:
         if test is None:
             model = await self._fetch(ref, ref.round)
             contributed = self._contributed_round(instruction)
-            result = await self._run(Task(ref.round, model, None, True, contributed, tests=True))
+            task = Task(ref.round, model, None, True, contributed, tests=True, was_absent=instruction.lacks_site)
+            result = await self._run(task)
             test = await asyncio.to_thread(
                 self._evaluations.summarise, ref, result, is_test=True, thresholds=instruction.thresholds
             )

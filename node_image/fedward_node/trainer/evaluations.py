@@ -123,10 +123,13 @@ class Evaluations:
         _count_accuracy(recounted, decided(scores, self._plan, thresholds))
         return recounted
 
-    def write_table(self, model_digest: bytes, thresholds: Mapping[str, float] | None = None) -> Path | None:
+    def write_table(
+        self, model_digest: bytes, thresholds: Mapping[str, float] | None = None, *, is_fitted: bool = True
+    ) -> Path | None:
         """Write the table with a row for each case, with the delivered model's scores and the label check's findings.
 
-        The stored findings about held-out cases are first revised by those scores.
+        The stored findings about held-out cases are first revised by those scores, if the model `is_fitted` to this
+        site. Another model would contradict sound labels.
         Return its path. If there are neither scores nor findings, delete any earlier table and return None.
         """
         thresholds = thresholds or {}
@@ -136,7 +139,7 @@ class Evaluations:
         if not splits and findings is None:
             self._table.unlink(missing_ok=True)
             return None
-        if findings is not None and splits:
+        if findings is not None and splits and is_fitted:
             findings = revised(findings, splits, self._plan)
             write_file(self._findings, findings.model_dump_json(by_alias=True))
         write_file(self._table, case_table(splits, self._plan.evaluation, _dated(findings) if findings else ()))

@@ -80,6 +80,7 @@ class Task:
         best_round: the round of the best model so far, whose local tensors are kept; 0 if unknown.
         update_format: if set, `output` gets the update in this format instead of the trained weights.
         scores_sample: whether to evaluate only on the site's sample of its validation patients.
+        was_absent: whether this site is known to have missed the round that made the model.
     """
 
     round: int
@@ -91,6 +92,7 @@ class Task:
     best_round: int = 0
     update_format: UpdateFormat | None = field(default=None, kw_only=True)
     scores_sample: bool = field(default=False, kw_only=True)
+    was_absent: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -350,6 +352,7 @@ class ProgramProcess:
             "trains": trains,
             "evaluates": task.evaluates,
             "contributed_round": task.contributed_round,
+            "was_absent": task.was_absent,
             "best_round": task.best_round,
             "epochs": training.local_epochs if trains and not training.local_steps else 0,
             "steps": training.local_steps or 0 if trains else 0,

@@ -30,6 +30,8 @@ NOT_COMPARED = "No other site could be compared, so labels that differ from thos
 ONLY_A_SAMPLE = "Only a sample of the cases was checked (evaluation.labelCheckCases)."
 
 _FROM_COMPARISON = (WIDER, NARROWER, UNEXPLAINED, MODEL_POOR)
+_FROM_POOR_FIT = (*_FROM_COMPARISON, Cause.SWAPPED.value, MODEL_TOO_WEAK)
+"""The codes that sound labels can get from a model that does not fit the site's scans."""
 _LEARNT = 0.5
 """The least agreement with a site's labels at which a model is good enough to judge them."""
 _LEAST_SHORTFALL = 0.25
@@ -121,6 +123,32 @@ def judge(
         else:
             verdicts[site] = _with_earlier_cause(_with_coverage(_verdict(own, peers, plan), checked, plan), before)
     return verdicts
+
+
+def may_come_from_poor_fit(code: str) -> bool:
+    """Return whether sound labels can get this verdict from a model that is not fitted to their site."""
+    return code in _FROM_POOR_FIT
+
+
+def after_absence(verdict: LabelJudgement, checked: Evidence, plan: Plan, *, is_fitted: bool) -> LabelJudgement:
+    """Return the final verdict on a site that was absent from the final model's round, or from the end of the training.
+
+    A fault in the masks' geometry stands in any case, because a poor model does not cause it.
+
+    Args:
+        verdict: The site's verdict so far.
+        checked: The site's latest check of its labels.
+        plan: The job's plan.
+        is_fitted: Whether the final model has the site.
+    """
+    if not is_fitted and may_come_from_poor_fit(verdict.code):
+        return LabelJudgement(NOT_REPORTED, "The labels were not judged, because the model is not fitted to this site.")
+    is_early = not (checked.is_complete or plan.evaluation.label_check_cases)
+    if is_early and verdict.code in (UNEXPLAINED, MODEL_POOR):
+        # An early model is often poor at one site, and the later check then withdraws the warning.
+        why = "An early model disagreed with the labels, and the site was absent from the later check."
+        return LabelJudgement(MODEL_TOO_WEAK, f"The check for label errors was inconclusive. {why}", _LOOK)
+    return verdict
 
 
 def not_reported(plan: Plan) -> LabelJudgement:

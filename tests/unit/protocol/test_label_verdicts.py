@@ -8,7 +8,7 @@ from tests.unit.node.factories import make_plan
 
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
 from fedward_protocol.label_check.schedule import complete_round, sample_round
-from fedward_protocol.label_check.verdicts import judge
+from fedward_protocol.label_check.verdicts import after_absence, judge
 from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.wire import federation_pb2 as pb
@@ -138,6 +138,22 @@ def test_only_a_new_comparison_lifts_a_warning(own, other, code):
     early = judge({"a": site(), "b": site(size=1.5)}, make_plan())
     later = {"a": site(is_complete=other), "b": site(size=1 if own else 1.5, is_complete=own)}
     assert judge(later, make_plan(), early)["b"].code == code
+
+
+@pytest.mark.parametrize(
+    ("own", "is_fitted", "code"),
+    [
+        (site(0.3, is_complete=True), False, "LabelsNotReported"),
+        (site(size=1.5, is_complete=True), False, "LabelsNotReported"),
+        (site(0.1, cause=Cause.SWAPPED, is_complete=True), False, "LabelsNotReported"),
+        (site(0.3, cause=Cause.MIRRORED), False, "MasksMirrored"),
+        (site(0.3), True, "ModelTooWeak"),
+        (site(0.3, is_complete=True), True, "DisagreementUnexplained"),
+    ],
+)
+def test_an_absent_site_is_not_blamed_for_a_model_that_lacks_it_or_for_an_early_one(own, is_fitted, code):
+    verdict = judge({"a": site(is_complete=own.is_complete), "b": own}, make_plan())["b"]
+    assert after_absence(verdict, own, make_plan(), is_fitted=is_fitted).code == code
 
 
 def test_a_sample_that_is_a_sites_only_check_is_compared_with_whole_sites_and_named():

@@ -58,7 +58,10 @@ class LabelCheck:
         self._attempts: Counter[bool] = Counter()
 
     def run_if_due(self, task: fedward.Task) -> None:
-        """Check the labels against the task's model, which must be loaded, if a check is due or was missed."""
+        """Check the labels against the task's model, which must be loaded, if a check is due or was missed.
+
+        The check waits for a model that this site has helped to make. Any other may disagree with sound labels.
+        """
         model_round = task.round - 1 if task.trains else task.round
         is_last = not task.trains or model_round >= complete_round(self._plan)
         is_due = task.evaluates and (is_last or model_round >= sample_round(self._plan))
@@ -67,6 +70,9 @@ class LabelCheck:
             return
         before = read_findings(self._path, self._plan)
         if before is not None and (before.evidence.is_complete or not is_complete):
+            return
+        if task.was_absent:
+            _log.info("the labels are not checked yet, because this site missed round %d", model_round)
             return
         self._attempts[is_complete] += 1
         if self._attempts[is_complete] > _MOST_ATTEMPTS:

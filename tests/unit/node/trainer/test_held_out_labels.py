@@ -17,7 +17,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 pytestmark = pytest.mark.torch
 
 
-def delivered(state, classes, scores, thresholds=None):
+def delivered(state, classes, scores, thresholds=None, is_fitted=True):
     """Return each case's doubt and note, after an early model has doubted all of them."""
     plan = classifier_plan([{"name": "kind", "classes": classes}])
     splits = {"trained": "training", "x": "validation", "y": "validation"}
@@ -27,7 +27,7 @@ def delivered(state, classes, scores, thresholds=None):
     evaluations = Evaluations(state, plan)
     evaluations.summarise(pb.ModelRef(digest=b"m"), SimpleNamespace(metrics={}, evaluate_s=0, scores=scores))
 
-    table = evaluations.write_table(b"m", thresholds).read_text("utf-8-sig")
+    table = evaluations.write_table(b"m", thresholds, is_fitted=is_fitted).read_text("utf-8-sig")
 
     rows = [(row["case"], float(row["doubt"]), row["note"]) for row in csv.DictReader(table.splitlines())]
     stored = [(each.case, each.doubt, each.note) for each in read_findings(findings_path(state), plan).cases]
@@ -51,6 +51,12 @@ def test_a_rare_finding_above_the_delivered_threshold_is_not_doubted(tmp_path):
     scores = fedward.classification([[0.3], [0.9]], [1, 0], cases=["x", "y"], patients=["x", "y"], classes=["b"]).single
     rows = delivered(tmp_path, ("a", "b"), scores, {"b": 0.2})
     assert [case for case, _, note in rows if note] == ["y", "trained"]
+
+
+def test_a_model_that_is_not_fitted_to_the_site_does_not_judge_its_labels(tmp_path):
+    scores = fedward.classification([[0.0], [1.0]], [1, 0], cases=["x", "y"], patients=["x", "y"], classes=["b"]).single
+    rows = delivered(tmp_path, ("a", "b"), scores, is_fitted=False)
+    assert [doubt for _, doubt, _ in rows] == [0.8] * 3
 
 
 def test_a_good_dice_does_not_clear_a_doubted_mask(tmp_path):

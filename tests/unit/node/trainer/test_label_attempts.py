@@ -12,7 +12,7 @@ from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import Evaluation
 
 
-def compared_cases(state, rounds, patients=30, min_cases=0, then=lambda task: None, most=None):
+def compared_cases(state, rounds, patients=30, min_cases=0, then=lambda task: None, most=None, missed=()):
     """Return how many cases each comparison got in these rounds of a job of 30."""
     plan = make_plan().model_copy(update={"evaluation": Evaluation(label_check_cases=most)})
     plan = plan.model_copy(update={"rounds": plan.rounds.model_copy(update={"count": 30})})
@@ -27,6 +27,7 @@ def compared_cases(state, rounds, patients=30, min_cases=0, then=lambda task: No
     check = LabelCheck(job, plan, [Listed(None, None, str(n), "training", None) for n in range(patients)], compare, 20)
     for number in rounds:
         task = SimpleNamespace(round=number, trains=True, evaluates=True, stopped=False, progress=lambda *_, **__: None)
+        task.was_absent = number - 1 in missed
         check.run_if_due(task)
     return counts
 
@@ -54,9 +55,15 @@ def test_a_job_with_a_limit_checks_once(tmp_path, patients, checked):
     assert compared_cases(tmp_path, range(1, 31), patients, min_cases=5, most=10) == [checked]
 
 
+@pytest.mark.parametrize(("rounds", "counts"), [([20, 22, 24], []), ([20, 22, 24, 25], [30])])
+def test_a_site_that_was_absent_waits_for_a_model_that_it_has_helped_to_make(tmp_path, rounds, counts):
+    assert compared_cases(tmp_path, rounds, missed=(19, 21, 23)) == counts
+
+
 def test_the_samples_of_a_studys_jobs_are_equal_or_differ_by_enough_patients(tmp_path):
     cases = [Listed(None, None, str(n), "training", None) for n in range(90)]
     task = SimpleNamespace(round=1, trains=False, evaluates=True, stopped=False, progress=lambda *_, **__: None)
+    task.was_absent = False
     samples = []
 
     def compare(sample):
