@@ -33,7 +33,7 @@ def metadata(plan: Plan, network: Network, label_values: Sequence[LabelValue] | 
     return {
         "schema": _SCHEMA,
         "version": "1.0.0",
-        "changelog": {"1.0.0": f"trained by {plan.job.name}, {plan.rounds.count} rounds at {len(plan.sites)} sites"},
+        "changelog": {"1.0.0": f"trained by the job {plan.job.name}"},
         "monai_version": _version("monai"),
         "pytorch_version": _version("torch"),
         "numpy_version": _version("numpy"),

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, lineage_of, runs_behind
+from fedward_cli.records import read_result
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
@@ -73,6 +76,18 @@ def with_pooled_folders(data: Path) -> set[Path]:
         return {data, *pooled_folders(data).values()}
     except RefusedError:
         return {data}
+
+
+def unfitted_sites_by_job(weights: Path) -> dict[str, tuple[str, ...]]:
+    """Return the sites that the final model of each run behind a weights file lacked, by the UID of its job.
+
+    Runs whose results cannot be read are left out.
+    """
+    found = {}
+    for run in runs_behind(weights):
+        with suppress(OSError, InputError):
+            found[run.read_plan().job.uid] = tuple(read_result(run.out).unfitted_sites)
+    return found
 
 
 def sites_that_trained(weights: Path) -> dict[str, Path | None]:

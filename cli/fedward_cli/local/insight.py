@@ -63,6 +63,9 @@ def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> I
     by a `minCases` above 1, are therefore left out.
     """
     for site in result.sites:
+        if site.name in result.unfitted_sites:
+            # A model that is not fitted to a site contradicts sound labels there.
+            continue
         has_no_common_fault = site.label_check is not None and site.label_check.reason == NO_FAULT
         may_leave = allowance_of(plan, site.name, job.policies[site.name].spec).min_cases <= 1
         if has_no_common_fault and may_leave and contradicted_cases(folder, site.name):

@@ -23,6 +23,11 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     yield f"wrote {folder}: {receipt.job.name}, round {receipt.model.round}, SHA-256 {receipt.model.sha256}"
     if (copied := receipt.files[MODEL].sha256) != receipt.model.sha256:
         yield f"{MODEL} leaves out statistics that show who trained it, so its SHA-256 is {copied}"
+    if receipt.sites and receipt.site in receipt.sites.missing:
+        yield (
+            f"warning: the model is not fitted to {receipt.site}, because the round that made it had no update from "
+            "this site; check its scores here before you use it"
+        )
     yield from list(_scores(folder, plan.evaluation.metric)) or [f"{receipt.site} has no scores of this model"]
     for target in plan.data.targets or ():
         yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"

@@ -51,13 +51,14 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
     return found
 
 
-def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterator[str]:
+def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = (), unfitted: Collection[str] = ()) -> Iterator[str]:
     """Yield a sentence for each reason why a completed job's scores leave out sites.
 
-    `regions` are the structures that a built-in segmentation predicts.
+    `regions` are the structures that a built-in segmentation predicts. `unfitted` are the sites that the model lacks;
+    the warning about them says whether they have scores.
     """
     validated = [name for name, site in found["validation"].items() if not _is_empty(site)]
-    unscored = [site for site in plan.training_sites if site not in validated]
+    unscored = [site for site in plan.training_sites if site not in validated and site not in unfitted]
     if validated and unscored:
         cause = "where the final model was not evaluated, or the gateway withheld its validation scores"
         if plan.data.fits_split:
@@ -66,12 +67,8 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
             cause = "where the dataset declares no validation cases, or the gateway withheld their scores"
         yield f"the means leave out {_listed(unscored)}, {cause}"
     tested = found["test"] | found["external"]
-    if silent := [site for site in plan.test_sites if site not in tested]:
-        yield Advice(
-            f"the test leaves out {_listed(silent)}: {TEST_MISSING}",
-            "repeat the command to run that test; on a cluster, apply a copy of the job under a new name, with "
-            f"rounds.count: 0 and model.initial.job: {plan.job.name}",
-        )
+    if silent := [site for site in untested_sites(plan, found) if site not in unfitted]:
+        yield missing_test(plan, silent)
     if empty := [name for name, site in tested.items() if _is_empty(site)]:
         yield f"the test leaves out {_listed(empty)}: {_causes_of_empty_test(plan)}"
     unpaired = [name for name, site in found["test"].items() if not site.summaries.gains]
@@ -83,6 +80,20 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     for split, sites in found.items():
         yield from _incomplete_means(split, sites, regions)
         yield from _hidden_by_noise(split, sites) if plan.evaluation.noise else _unpooled(split, sites)
+
+
+def untested_sites(plan: Plan, found: Evaluations) -> list[str]:
+    """Return the sites that should have tested the final model, but from which no result has arrived."""
+    return [site for site in plan.test_sites if site not in found["test"] | found["external"]]
+
+
+def missing_test(plan: Plan, sites: Sequence[str]) -> Advice:
+    """Return the warning that these sites have not tested the final model, and how to make that up."""
+    return Advice(
+        f"the test leaves out {_listed(sites)}: {TEST_MISSING}",
+        "repeat the command to run that test; on a cluster, apply a copy of the job under a new name, with "
+        f"rounds.count: 0 and model.initial.job: {plan.job.name}",
+    )
 
 
 def _incomplete_means(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[str]:

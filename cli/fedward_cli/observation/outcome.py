@@ -20,7 +20,14 @@ from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.folders.stripping import strip_weights
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.observation import losses, unchanged
-from fedward_cli.observation.evaluations import departures, evaluations_of, gaps, gaps_of_samples
+from fedward_cli.observation.evaluations import (
+    departures,
+    evaluations_of,
+    gaps,
+    gaps_of_samples,
+    missing_test,
+    untested_sites,
+)
 from fedward_cli.observation.observe import History
 from fedward_cli.records import (
     METRICS,
@@ -34,6 +41,7 @@ from fedward_cli.records import (
     SiteResult,
 )
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
+from fedward_cli.records.findings import NOT_EVALUATED
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.rounds import pooled_aucs
@@ -58,7 +66,6 @@ from fedward_protocol.tied_tensors import count_parameters
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
-NOT_EVALUATED = "NotEvaluated"
 WRONG_DIRECTION = "WrongDirection"
 _UNSCORED = Advice(
     "no held-out patient was scored, so the model's performance is unknown",
@@ -130,7 +137,10 @@ def result_of(
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
         unmeasured.append(Problem.of(NOT_EVALUATED, _UNSCORED))
     if ending.state == "Completed" and evaluations:
-        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions)]
+        unfitted = status.best_sites.missing
+        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions, unfitted)]
+        untested = [site for site in untested_sites(plan, evaluations) if site in unfitted]
+        unmeasured += [Problem.of(NOT_EVALUATED, missing_test(plan, [site]), site=site) for site in untested]
         unmeasured += [Problem.of(NOT_EVALUATED, text) for text in missing_subgroups(plan, subgroups)]
     forecasts = set(unscored_warning(plan))  # by now it is known whether there is a score
     return Result(
@@ -321,7 +331,8 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
         write_files(folder.out / "program", plan.model.script.paths())
     elif commands := commands_of(plan):
         commands.write_bundle(folder, plan, status.thresholds)
-        trained_on = [path for site, path in data_folders_of(folder).items() if not plan.is_external(site)]
+        fitted = [site for site in plan.training_sites if site not in status.best_sites.missing]
+        trained_on = [path for site, path in data_folders_of(folder).items() if site in fitted]
         write_grid_channel(folder.bundle, plan, trained_on)
     else:
         write_monai_bundle(folder, plan)

@@ -17,6 +17,8 @@ CLASS_TABLE = "classes"
 """The report's table of the classes at each site."""
 
 CASES_SET_ASIDE = "CasesSetAside"
+MODEL_NOT_FITTED = "ModelNotFitted"
+NOT_EVALUATED = "NotEvaluated"
 
 # The codes of the problems that only a local run can record.
 DATA_CHANGED = "DataChanged"

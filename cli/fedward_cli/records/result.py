@@ -386,6 +386,17 @@ class Result(Record):
         return bool(self.sites) and all(site.is_external for site in self.sites)
 
     @property
+    def unfitted_sites(self) -> dict[str, int]:
+        """The training sites that the final model lacks, each with the last earlier round that it trained in, or 0.
+
+        The model is not fitted to them. But it has seen the patients of those that trained in an earlier round.
+        """
+        if self.model and self.model.round and self.model.sites:
+            return self.model.sites.missing
+        # Without a record of the model's sites, only those that never trained are known.
+        return {site.name: 0 for site in self.sites if self.rounds_done and not (site.rounds or site.is_external)}
+
+    @property
     def is_built_in(self) -> bool:
         """Whether a built-in task trained the model, so that `fedward predict` can apply it."""
         return self.task is not None

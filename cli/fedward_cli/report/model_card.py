@@ -8,6 +8,7 @@ from pathlib import Path
 
 from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
 from fedward_cli.errors import InputError
+from fedward_cli.folders.model_history import unfitted_sites_by_job
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_baselines
 from fedward_cli.report import data, guarantees
@@ -77,6 +78,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         missing_channels=list(missing_channels(result, board, records)),
         prediction_checks=list(prediction_checks(out, result, board)),
         study=study_section(with_local_training_sizes(out, result), board, settings),
+        unfitted_ancestors=_unfitted_ancestors(out),
         method=Table(["setting", "value"], list(method.items())),
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
@@ -86,6 +88,13 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         limits=[*limits(board, result), *unit_notes(board, result)],
     )
     write_file(out / MODEL_CARD, text)
+
+
+def _unfitted_ancestors(out: Path) -> dict[str, tuple[str, ...]]:
+    try:
+        return unfitted_sites_by_job(Folder(out).weights.readlink())
+    except OSError:  # only a local run that started from weights has this link, and only its owner can read it
+        return {}
 
 
 def _method_notes(out: Path) -> Iterator[str]:

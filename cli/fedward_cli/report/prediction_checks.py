@@ -9,7 +9,8 @@ from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.stripping import disclosure_warning
-from fedward_cli.records import Result
+from fedward_cli.records import Result, read_closed
+from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE, Limits, first_rows
 from fedward_protocol.prediction_checks import POOR_DICE
@@ -45,10 +46,26 @@ def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> It
             "A scan is flagged as out of distribution if it differs from the training scans much more than the "
             "validation scans do."
         )
+    yield from _unprofiled_sites(out, result)
     yield (
         "For these checks, the model stores statistics of the sites' scans. Someone who has both the model and a "
         "scan may be able to tell whether that scan was used for training."
     )
+
+
+def _unprofiled_sites(out: Path, result: Result) -> Iterator[str]:
+    """Yield a sentence if a linear head's statistics of its training scans lack one of its sites.
+
+    Other models renew their statistics in every round, but those of a head also scale its inputs, and so are fixed.
+    """
+    if not (result.model and result.model.sites and is_linear_head(out)):
+        return
+    first = next((closed for closed in read_closed(out) if closed.round == 1), None)
+    if first and (late := [site for site in result.model.sites.trained if site not in first.sites]):
+        yield (
+            f"The statistics of the training scans are those of round 1, which {show_names(late)} missed. Ordinary "
+            "scans from there may therefore be flagged, and the threshold may be too high for other scans."
+        )
 
 
 def _limits(folder: Folder, result: Result) -> Limits | None:

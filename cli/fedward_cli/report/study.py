@@ -113,7 +113,9 @@ def _flow(result: Result, board: list[SplitScores]) -> Table:
         "external": [site for site in result.sites if site.is_external],
     }
     for split, sites in members.items():
-        columns[split_term(split, result)] = {site.name: _held_out(site, scored.get(split), split) for site in sites}
+        scores = scored.get(split)
+        present = [site for site in sites if not is_left_out(site, result) or (scores and site.name in scores.sites)]
+        columns[split_term(split, result)] = {site.name: _held_out(site, scores, split) for site in present}
     columns = {name: groups for name, groups in columns.items() if groups}
     rows = [
         [site.name, _unusable(site.skipped_cases), *(str(each.get(site.name, UNKNOWN)) for each in columns.values())]
@@ -130,8 +132,8 @@ def _unusable(cases: int) -> str:
 
 
 def is_left_out(site: SiteResult, result: Result) -> bool:
-    """Return whether a site should have trained, but all its updates were refused or missing."""
-    return result.rounds_done > 0 and not site.rounds and not site.is_external
+    """Return whether a site should have trained the final model, but its update was refused or missing."""
+    return site.name in result.unfitted_sites
 
 
 def training_size(site: SiteResult, result: Result) -> str:
@@ -210,8 +212,13 @@ def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
         "A hospital withholds counts below the minimum in its policy (minCases), so a few unusable cases may go "
         "unreported."
     )
-    if left_out := [site.name for site in result.sites if is_left_out(site, result)]:
-        yield f"The model includes no update from {', '.join(left_out)}, so those training cases are not counted."
+    if unused := [site for site, last_round in result.unfitted_sites.items() if not last_round]:
+        yield f"The model includes no update from {', '.join(unused)}, so those training cases are not counted."
+    if seen := [site for site, last_round in result.unfitted_sites.items() if last_round]:
+        yield (
+            f"The model is not fitted to {', '.join(seen)}, so those training cases are not counted. It was trained on "
+            "them in earlier rounds, so it can still reveal something about them, and they cannot serve as a test."
+        )
     if result.network and result.network.is_secure:
         yield "With secure aggregation, sites do not report their numbers of training cases."
         if not result.fetched and any(site.training_cases for site in result.sites):

@@ -16,7 +16,7 @@ from fedward_cli.report.findings.course import has_local_tensors
 from fedward_cli.report.overview import STEPS_ALONE
 from fedward_cli.report.paired.tables import baseline_tables, summary_lines
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
-from fedward_cli.report.study import training_size
+from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.cautions import findings as findings
@@ -167,7 +167,8 @@ def _by_site(split: SplitScores, result: Result) -> Table:
     """Return each site's main score, beside that of the model which it trained alone."""
     if not (result.is_built_in or split.gains()):  # any metric of a program may be the one that matters
         return split.by_site()
-    trained = {site.name: training_size(site, result) for site in result.sites if site.training_cases and site.rounds}
+    fitted = [site for site in result.sites if site.rounds and not is_left_out(site, result)]
+    trained = {site.name: training_size(site, result) for site in fitted if site.training_cases}
     gains = {gain.site: gain for gain in split.gains() if (gain.metric, gain.label) == split.main}
     rows = []
     for site in split.sites:

@@ -10,8 +10,8 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import Finding, Problem, Result, read_configuration
 from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED, OVERLAP_UNKNOWN
 from fedward_cli.report.data import explain
-from fedward_cli.report.wording import plural, sentence
-from fedward_protocol.reasons import UPDATE_REFUSED, Reason
+from fedward_cli.report.findings.absence import absence_findings, is_due_to_absence
+from fedward_cli.report.wording import sentence
 
 _REMEDIES = {DATA_CHANGED: "Earlier rounds used the old data. To train only on the current data, start a new run."}
 
@@ -22,8 +22,8 @@ def course_findings(result: Result, out: Path) -> Iterator[Finding]:
         when = f" in round {failure.round}" if failure.round else ""
         message = sentence(f"the job failed{when}: {explain(failure.reason, failure.detail)}")
         yield Finding(code=failure.reason, severity="error", message=message, remedy=failure.remedy)
-    yield from (_of_problem(each, result) for each in result.problems if each.reason != Reason.ROUND_CLOSED)
-    yield from _missed_rounds(result)
+    yield from (_of_problem(each, result) for each in result.problems if not is_due_to_absence(each, result))
+    yield from absence_findings(result)
     if (configuration := read_configuration(out)) and configuration.lacks_weights:
         yield Finding(
             code="TrainedWithoutWeights",
@@ -56,28 +56,4 @@ def _of_problem(problem: Problem, result: Result) -> Finding:
         sites=(problem.site,) if problem.site else (),
         message=sentence(problem.statement or problem.detail or explain(problem.reason, "")),
         remedy=sentence(problem.remedy) or _REMEDIES.get(problem.reason, ""),
-    )
-
-
-def _missed_rounds(result: Result) -> Iterator[Finding]:
-    """Yield one finding for the training sites that missed rounds.
-
-    The sites' numbers of rounds are compared, because no round records a failed site as missing.
-    """
-    refused = {problem.site: problem.count for problem in result.problems if problem.reason == UPDATE_REFUSED}
-    trained = {site.name: site.rounds + refused.get(site.name, 0) for site in result.sites if not site.is_external}
-    troubled = {problem.site for problem in result.problems}
-    fullest = max(trained.values(), default=0)
-    troubled.update(name for name, count in trained.items() if count < fullest)
-    rounds = {name: count for name, count in trained.items() if name in troubled and count < result.rounds_done}
-    if not rounds:
-        return
-    fewest, most = min(rounds.values()), max(rounds.values())
-    counted = f"{fewest} to {most}" if fewest < most else str(most)
-    subject = "This site" if len(rounds) == 1 else "These sites"
-    yield Finding(
-        code=Reason.ROUND_CLOSED,
-        sites=tuple(rounds),
-        message=f"{subject} trained in only {counted} of {plural(result.rounds_done, 'round')}.",
-        remedy="Check the trainer's log. If a site is too slow, increase rounds.deadline.",
     )

@@ -9,10 +9,11 @@ from pathlib import Path
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Finding, Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
+from fedward_cli.report.findings.absence import absent_sites
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS
 from fedward_protocol.label_check.findings import Findings, findings_path, read_findings
-from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS
+from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS, may_come_from_poor_fit
 
 _FIRM_DOUBT_OF_MASK = 0.75
 """The doubt score, from 0 to 1, at or above which the model counts as firmly contradicting a case's mask.
@@ -25,6 +26,10 @@ _FIRM_DOUBT_OF_CLASS = 0.9
 def label_findings(result: Result) -> Iterator[Finding]:
     """Yield findings for the sites whose labels disagree with the model's predictions, or could not be judged."""
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
+    for site in absent_sites(result) & verdicts.keys():
+        # The warning that the model is not fitted to the site explains these. Earlier releases stored them as faults.
+        if verdicts[site].reason == NOT_REPORTED or may_come_from_poor_fit(verdicts[site].reason):
+            del verdicts[site]
     too_small = _too_small_for_a_verdict(result)
     for site, verdict in verdicts.items():
         if verdict.reason in WARNINGS:

@@ -9,7 +9,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.spent import protections
 from fedward_cli.records import RESULT, Finding, Result, read_rounds, write_record
-from fedward_cli.records.findings import CLASS_TABLE, RESULT_OUTDATED, SEVERITIES, WRONG_LABELS_LEARNT
+from fedward_cli.records.findings import CLASS_TABLE, MODEL_NOT_FITTED, RESULT_OUTDATED, SEVERITIES, WRONG_LABELS_LEARNT
 from fedward_cli.records.preparation import read_data_check
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.data import filters
@@ -26,6 +26,7 @@ _FIRST = (
     NoticeCode.OPT_OUT_UNKNOWN,
     NoticeCode.OPT_OUT_UNCLEAR,
     RESULT_OUTDATED,
+    MODEL_NOT_FITTED,
     *Cause,
     WRONG_LABELS_LEARNT,
     NoticeCode.GEOMETRY_MISSING,
@@ -33,7 +34,7 @@ _FIRST = (
 )
 """The codes of the findings that are listed first within their severity, in this order.
 
-They mean that a patient's opt-out may have been ignored, or that all other findings rest on faulty data.
+They mean that a patient's opt-out may have been ignored, or that all other findings rest on faulty or missing data.
 """
 
 

@@ -1,0 +1,95 @@
+"""The findings about training sites that were absent: from the round that made the final model, or from other ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from fedward_cli.records import Finding, Problem, Result, scores_of
+from fedward_cli.records.findings import MODEL_NOT_FITTED, NOT_EVALUATED
+from fedward_cli.report.wording import plural, sentence
+from fedward_protocol.reasons import UPDATE_REFUSED, Reason
+from fedward_protocol.text import listed
+
+_CHECK_THERE = "Check its scores there before you use it there, or train again with every site present."
+
+
+def absence_findings(result: Result) -> Iterator[Finding]:
+    """Yield one warning for the sites that the final model lacks, and one for the other sites that missed rounds."""
+    yield from _unfitted(result)
+    yield from _missed_rounds(result)
+
+
+def is_due_to_absence(problem: Problem, result: Result) -> bool:
+    """Return whether `absence_findings` states this problem, so that it needs no finding of its own."""
+    return problem.reason == Reason.ROUND_CLOSED or _is_missing_test(problem, result)
+
+
+def absent_sites(result: Result) -> set[str]:
+    """Return the sites that the final model lacks, except those whose updates were refused.
+
+    Their labels are not judged. Wrong labels are a usual cause of refused updates, so those sites keep their verdicts.
+    """
+    return result.unfitted_sites.keys() - _refusals(result).keys()
+
+
+def _is_missing_test(problem: Problem, result: Result) -> bool:
+    return problem.reason == NOT_EVALUATED and problem.site in result.unfitted_sites
+
+
+def _unfitted(result: Result) -> Iterator[Finding]:
+    last_rounds = result.unfitted_sites
+    if not last_rounds:
+        return
+    whom = "this site" if len(last_rounds) == 1 else "these sites"
+    sentences = [f"The final model is not fitted to {whom}, and may be much worse there."]
+    if not any(last_rounds.values()):
+        sentences.append(f"It includes no update from {whom}.")
+    elif result.model:
+        latest = max(last_rounds.values())
+        sentences.append(f"It is of round {result.model.round}, and has no update from {whom} after round {latest}.")
+    scores = scores_of(result)
+    for split in ("validation", "test"):
+        scored = {score.site for score in scores if score.split == split}
+        if scored and (unscored := [site for site in last_rounds if site not in scored]):
+            sentences.append(f"The {split} scores leave out {listed(unscored)}.")
+    remedies = [_CHECK_THERE]
+    if untested := next((each for each in result.problems if _is_missing_test(each, result)), None):
+        remedies.append(f"No test result arrived; {untested.remedy}.")
+    yield Finding(
+        code=MODEL_NOT_FITTED, sites=tuple(last_rounds), message=" ".join(sentences), remedy=" ".join(remedies)
+    )
+
+
+def _missed_rounds(result: Result) -> Iterator[Finding]:
+    """Yield one finding for the training sites that missed rounds, although the final model has them.
+
+    The sites' numbers of rounds are compared, because no round records a failed site as missing.
+    """
+    refused = _refusals(result)
+    trained = {site.name: site.rounds + refused.get(site.name, 0) for site in result.sites if not site.is_external}
+    troubled = {problem.site for problem in result.problems}
+    fullest = max(trained.values(), default=0)
+    troubled.update(name for name, count in trained.items() if count < fullest)
+    troubled -= result.unfitted_sites.keys()
+    rounds = {name: count for name, count in trained.items() if name in troubled and count < result.rounds_done}
+    if not rounds:
+        return
+    subject = "This site" if len(rounds) == 1 else "These sites"
+    message = f"{subject} trained in only {_span(rounds.values())} of {plural(result.rounds_done, 'round')}"
+    if result.model and result.model.sites and result.model.round:
+        message += f", including round {result.model.round}, which made the final model"
+    yield Finding(
+        code=Reason.ROUND_CLOSED,
+        sites=tuple(rounds),
+        message=sentence(message),
+        remedy="Check the trainer's log. If a site is too slow, increase rounds.deadline.",
+    )
+
+
+def _refusals(result: Result) -> dict[str | None, int]:
+    return {problem.site: problem.count for problem in result.problems if problem.reason == UPDATE_REFUSED}
+
+
+def _span(numbers: Iterable[int]) -> str:
+    ordered = sorted(set(numbers))
+    return f"{ordered[0]} to {ordered[-1]}" if len(ordered) > 1 else str(ordered[0])
