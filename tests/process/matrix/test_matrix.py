@@ -2,12 +2,15 @@
 
 A row is a case in `planted`, and a column a function in `paths`. Each cell has the checks that must pass, or a sentence
 that says why the rule does not apply.
+
+One more row is about a whole hospital, which is absent from a job. Its columns are the commands, and its checks are in
+`absent`.
 """
 
 import functools
 
 import pytest
-from tests.process.matrix import paths, planted
+from tests.process.matrix import absent, paths, planted
 from typer.main import get_command
 
 from fedward_cli.main import app
@@ -151,6 +154,32 @@ WITHOUT_COLUMN = {
     "They serve the shell.": {"completion", "__complete"},
 }
 
+ABSENT_HOSPITAL = {
+    "run": [
+        absent.warns_once_everywhere,
+        absent.counts_the_models_cases_in_the_summary,
+        absent.names_it_in_a_later_card,
+    ],
+    "report": [
+        absent.counts_the_models_cases_in_the_report,
+        absent.says_whom_the_model_has_seen,
+        absent.describes_a_run_of_an_earlier_release,
+    ],
+    "evaluate": [absent.refuses_the_hospital_as_external, absent.recognises_its_patients_later],
+    "watch": [absent.does_not_blame_the_labels],
+    "models": [absent.warns_the_hospital],
+}
+UNAFFECTED_BY_ABSENCE = {
+    "They show the findings and records that a run has stored.": {"compare", "track", "logs", "describe"},
+    "It takes the profile of the training scans from the model's file.": {"predict"},
+    "It reads what has left a hospital, whichever model is final.": {"audit"},
+    "They precede the training.": {
+        *("data check", "data split", "data import", "phantom"),
+        *("plan", "review", "approve", "decline"),
+    },
+    "They describe no model.": WITHOUT_COLUMN["They administer a cluster."] | WITHOUT_COLUMN["They serve the shell."],
+}
+
 
 def cells():
     for path, column in MATRIX.items():
@@ -171,6 +200,20 @@ def outcome_of(tmp_path_factory, segmentation_server):
 def test_a_rule_holds_on_a_path(outcome_of, path, rule):
     for check in MATRIX[path][rule]:
         check(outcome_of(path), *ROWS[rule])
+
+
+@pytest.fixture(scope="module", params=absent.ABSENCES)
+def job_with_absence(request, tmp_path_factory):
+    return absent.finished_job(tmp_path_factory.mktemp("absent"), absent.ABSENCES[request.param])
+
+
+@pytest.mark.parametrize("check", [check for cell in ABSENT_HOSPITAL.values() for check in cell])
+def test_a_command_allows_for_an_absent_hospital(job_with_absence, tmp_path, check):
+    check(job_with_absence, tmp_path)
+
+
+def test_every_command_meets_an_absent_hospital_or_has_a_reason():
+    assert set(COMMANDS).union(*WITHOUT_COLUMN.values()) == set(ABSENT_HOSPITAL).union(*UNAFFECTED_BY_ABSENCE.values())
 
 
 @pytest.mark.parametrize("path", MATRIX)
