@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -54,33 +54,51 @@ def federate(plan: Plan, sites: Sequence[Sequence[Item]], scratch: Path) -> torc
 
     There are no gateways, so the encoding and the masks are left out, and the only possible filter is `normClip`.
     """
+    network = start(plan, scratch)
+    named = {f"site-{place}": cases for place, cases in enumerate(sites)}
+    for number in range(1, plan.rounds.count + 1):
+        train_round(network, plan, named, number, scratch, scratch)
+    return load_model(network, scratch)
+
+
+def start(plan: Plan, folder: Path) -> torch.nn.Module:
+    """Return the initial network, and write its model into `folder`."""
     torch.manual_seed(seed_of(plan.seed, "initial model"))
     network = build_network(plan)
     initialise(network, plan)
-    model = scratch / "model"
-    write_tensors(model, _tensors(network))
+    write_tensors(folder / "model", _tensors(network))
+    return network
+
+
+def train_round(
+    network: torch.nn.Module, plan: Plan, sites: Mapping[str, Sequence[Item]], number: int, source: Path, out: Path
+) -> None:
+    """Train the model in the folder `source` for one round at these sites, and write the next model into `out`."""
+    model = TensorFile(source / "model")
+    before = model.tensors()
     rule, training, rounds = plan.aggregation, plan.training, plan.rounds.count
-    moments = [scratch / f"moment-{number}" for number, _ in enumerate(initial_moments(rule))]
-    for number in range(1, rounds + 1):
-        before = TensorFile(model).tensors()
-        rate = training.optimizer.rate(number, rounds)
-        updates = []
-        for place, cases in enumerate(sites):
-            site = f"site-{place}"
-            _load(network, before)
-            seed = seed_of(plan.seed, site, number) % 2**32
-            task = _Task(number, rounds, training.local_epochs, training.local_steps or 0, rate, seed)
-            train(network, cases, plan, task, Checkpoint(scratch / "round.pt", f"{site} {number}"))
-            change = {name: values - before[name] for name, values in _tensors(network).items()}
-            sent = filters.Update(_Change(change), TensorFile(model).layout, scratch)
-            for clip in plan.privacy.filters:
-                assert isinstance(clip, NormClip)
-                filters.norm_clip(clip, sent, None)
-            updates.append(Update(site, sent, rule.weight_of(len(cases))))
-        earlier = [TensorFile(path) for path in moments if number > 1]
-        current = rule.in_round(number, rounds) if isinstance(rule, FedAvgM) else rule
-        aggregate(current, updates, TensorFile(model), earlier, model, moments)
-    _load(network, TensorFile(model).tensors())
+    rate = training.optimizer.rate(number, rounds)
+    updates = []
+    for site, cases in sites.items():
+        _load(network, before)
+        seed = seed_of(plan.seed, site, number) % 2**32
+        task = _Task(number, rounds, training.local_epochs, training.local_steps or 0, rate, seed)
+        train(network, cases, plan, task, Checkpoint(out / "round.pt", f"{site} {number}"))
+        change = {name: values - before[name] for name, values in _tensors(network).items()}
+        sent = filters.Update(_Change(change), model.layout, out)
+        for clip in plan.privacy.filters:
+            assert isinstance(clip, NormClip)
+            filters.norm_clip(clip, sent, None)
+        updates.append(Update(site, sent, rule.weight_of(len(cases))))
+    moments = [f"moment-{place}" for place, _ in enumerate(initial_moments(rule))]
+    earlier = [TensorFile(source / name) for name in moments if number > 1]
+    current = rule.in_round(number, rounds) if isinstance(rule, FedAvgM) else rule
+    aggregate(current, updates, model, earlier, out / "model", [out / name for name in moments])
+
+
+def load_model(network: torch.nn.Module, folder: Path) -> torch.nn.Module:
+    """Give the network the weights of the model in `folder`, and return it ready to predict."""
+    _load(network, TensorFile(folder / "model").tensors())
     return network.eval()
 
 

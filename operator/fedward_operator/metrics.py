@@ -53,8 +53,8 @@ _HUB: Gauges = {
     "job_tracked": ("1 while a job is logged to its MLflow server, 0 while that fails", _JOB),
     "job_sites_wanted": ("Sites in a job's plan", _JOB),
     "job_sites_ready": ("Sites that take part or have finished", _JOB),
-    "job_score": ("Score of the last evaluated model", (*_JOB, "metric")),
-    "job_evaluated_round": ("Round of the last evaluated model; 0 is the initial one", _JOB),
+    "job_score": ("Score of the last model that all sites evaluated", (*_JOB, "metric")),
+    "job_evaluated_round": ("Round of that model; 0 is the initial one", _JOB),
     "job_metric": ("Mean over the validation cases of all sites, of that model", (*_JOB, "metric")),
     "job_metric_direction": (
         "1 if a higher value is better, -1 if a lower one is; absent if unknown",
@@ -70,6 +70,7 @@ _HUB: Gauges = {
     ),
     "job_model_round": ("Round of the best model, which is delivered; of the last one if no metric selects", _JOB),
     "job_model_score": ("Score of that model", (*_JOB, "metric")),
+    "job_model_has_site": ("1 if that model was made in a round with the site, 0 if not", (*_JOB, "site")),
     "job_planned_epsilon": (
         "ε of a training or held-out patient after all planned rounds; infinite without noise, NaN if it depends on "
         "the site; absent for a job planned before 0.4",

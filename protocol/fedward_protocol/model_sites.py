@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pydantic import ConfigDict, NonNegativeInt
+from pydantic import ConfigDict, Field, NonNegativeInt
 
 from fedward_protocol.plan import Frozen, Plan
 from fedward_protocol.wire import federation_pb2 as pb
@@ -20,7 +20,7 @@ class ModelSites(Frozen):
     model_config = ConfigDict(extra="ignore")
 
     trained: tuple[str, ...] = ()
-    missing: dict[str, NonNegativeInt] = {}
+    missing: dict[str, NonNegativeInt] = Field({})
     scored: tuple[str, ...] = ()
 
     @classmethod

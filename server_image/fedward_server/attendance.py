@@ -211,6 +211,7 @@ def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float
         return None
     if state.latest is None or state.validated is None or evaluation.model_digest != state.validated.digest:
         raise RefusedError(Reason.WRONG_MODEL, "an evaluation of another model than the requested one")
+    is_earlier = state.validated != state.latest and not state.are_samples_compared
     return events.SiteEvaluated(
         at=now,
         site=site,
@@ -219,6 +220,7 @@ def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float
         seconds=evaluation.evaluate_seconds,
         summaries=read_summaries(evaluation.summaries),
         delivered=state.validated if state.are_samples_compared else None,
+        model_round=state.validated.round if is_earlier else None,
     )
 
 

@@ -212,6 +212,8 @@ class ModelMade(Event):
     measures: Mapping[str, Measure] = Field({}, exclude_if=lambda value: not value)
     is_fallback: bool = Field(False, exclude_if=lambda value: not value)
     """Whether this model is final unless a score selects one. Releases up to 0.9 did not keep such a model."""
+    compares_sites: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether models are from now on compared by their sites. Releases up to 0.10 compared only overall scores."""
 
 
 class BudgetsSpent(Event):
@@ -222,7 +224,7 @@ class BudgetsSpent(Event):
 
 
 class SiteEvaluated(Event):
-    """A site evaluated the last model or, after `SamplesCompared`, the best one."""
+    """A site evaluated the last model that qualifies or, after `SamplesCompared`, the best one."""
 
     kind: Literal["SiteEvaluated"] = "SiteEvaluated"
     site: str
@@ -235,6 +237,8 @@ class SiteEvaluated(Event):
     """A serialised `Summaries` message."""
     delivered: Model | None = Field(None, exclude_if=lambda value: value is None)
     """The best model, if that was evaluated after `SamplesCompared`. `round` is still the job's last."""
+    model_round: int | None = Field(None, exclude_if=lambda value: value is None)
+    """The round of the evaluated model, if the last model lacks sites and an earlier one has taken its place."""
 
 
 class SamplesCompared(Event):

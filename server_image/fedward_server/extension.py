@@ -27,7 +27,7 @@ def obstacle(folder: Path, before: Plan, longer: Plan, now: float) -> str | None
     if longer.active_deadline_s is not None and now >= state.started_at + longer.active_deadline_s:
         return "activeDeadlineSeconds have passed since its start"
     models = Models(folder / "models")
-    for model in (state.latest, state.best):
+    for model in (state.latest, *state.selection.models):
         if model is not None and not models.path(model.round).exists():
             return f"the model of round {model.round} is missing"
     return None

@@ -17,6 +17,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Connections
 from fedward_server.pace import rounds_left_s, scoring_left_s
+from fedward_server.selection import Candidate
 from fedward_server.state import JobState, Phase, Step
 
 MOST_FILTERS = 64
@@ -219,15 +220,14 @@ def _contributed_round(state: JobState, site: str) -> int | None:
     return part.update.round if part else 0
 
 
-def _evaluate_best(state: JobState, site: str, best: events.Model) -> pb.Evaluate:
-    contributed = _contributed_round(state, site)
-    if contributed is not None and state.best_parts is not None:
-        contributed = state.best_parts.get(site, 0)
-    return pb.Evaluate(model=model_ref(best), contributed_round=contributed)
+def _evaluate(state: JobState, site: str, candidate: Candidate) -> pb.Evaluate:
+    contributed = candidate.last_rounds.get(site, 0) if state.plan.model.local else None
+    model = model_ref(candidate.model)
+    return pb.Evaluate(model=model, contributed_round=contributed, lacks_site=candidate.was_absent(site))
 
 
-def _test_instruction(state: JobState, site: str, best: events.Model) -> pb.Evaluate:
-    instruction = _evaluate_best(state, site, best)
+def _test_instruction(state: JobState, site: str, best: Candidate) -> pb.Evaluate:
+    instruction = _evaluate(state, site, best)
     instruction.test = True
     instruction.thresholds.update(state.thresholds)
     if state.plan.evaluation.train_alone and state.initial is not None and not state.plan.is_external(site):
@@ -241,34 +241,34 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
         return pb.HubMessage(abort=pb.Refusal(reason=Reason.SITE_REVOKED.value))
     if state.failure is not None:
         return pb.HubMessage(abort=_failure_message(state.failure))
-    latest = state.latest
+    selection = state.selection
+    latest, best = selection.latest, selection.chosen
     why = _AWAITED.get(state.phase, "the other sites")
-    contributed = _contributed_round(state, site)
     match state.phase:
         case Phase.TRAINING if site not in state.round_sites:
             why = "the next round"
         case Phase.TRAINING if latest is not None and site not in state.arrivals:
-            evaluate = state.plan.validates(latest.round)
             train = pb.Train(
-                round=state.round, model=model_ref(latest), evaluate=evaluate, contributed_round=contributed
+                round=state.round,
+                model=model_ref(latest.model),
+                evaluate=state.plan.validates(latest.round),
+                contributed_round=_contributed_round(state, site),
+                lacks_site=latest.was_absent(site),
             )
-            if state.plan.model.local and state.best is not None:
-                train.best_round = state.best.round
+            if state.plan.model.local and best is not None:
+                train.best_round = best.round
             return pb.HubMessage(train=train)
-        case Phase.EVALUATING if state.best is not None and site in state.untested_sites:
-            return pb.HubMessage(evaluate=_test_instruction(state, site, state.best))
-        case Phase.EVALUATING if (
-            state.best is not None and state.are_samples_compared and state.awaits_validation(site)
-        ):
-            return pb.HubMessage(evaluate=_evaluate_best(state, site, state.best))
-        case Phase.EVALUATING if latest is not None and state.awaits_validation(site):
-            last = pb.Evaluate(model=model_ref(latest), contributed_round=contributed, sample=state.awaits_samples)
+        case Phase.EVALUATING if best is not None and site in state.untested_sites:
+            return pb.HubMessage(evaluate=_test_instruction(state, site, best))
+        case Phase.EVALUATING if best is not None and state.are_samples_compared and state.awaits_validation(site):
+            return pb.HubMessage(evaluate=_evaluate(state, site, best))
+        case Phase.EVALUATING if selection.finalist is not None and state.awaits_validation(site):
+            last = _evaluate(state, site, selection.finalist)
+            last.sample = state.awaits_samples
             return pb.HubMessage(evaluate=last)
-        case Phase.COMPLETED if state.best is not None:
-            sites = state.best_sites.message()
-            return pb.HubMessage(
-                finish=pb.Finish(model=model_ref(state.best), thresholds=state.thresholds, sites=sites)
-            )
+        case Phase.COMPLETED if best is not None:
+            finish = pb.Finish(model=model_ref(best.model), thresholds=state.thresholds, sites=best.sites.message())
+            return pb.HubMessage(finish=finish)
     return pb.HubMessage(wait=pb.Wait(why=why))
 
 
@@ -493,7 +493,7 @@ def _evaluation(event: events.SiteEvaluated) -> pb.Observation:
             site=event.site,
             report=report,
             received_at=event.at,
-            evaluated_round=event.round,
+            evaluated_round=event.round if event.model_round is None else event.model_round,
             nbytes_down=event.nbytes_down,
         )
     )

@@ -52,11 +52,14 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     "updates_arrived": ("Updates that have arrived in the open round", ()),
     "quorum": ("Updates that may close a round", ()),
     "sites": ("Sites by state", ("state",)),
-    "metric": ("Mean over the cases of all sites, of the last model that a whole round evaluated", ("metric",)),
+    "metric": ("Mean over the cases of all sites, of the last model that they all evaluated", ("metric",)),
     "best_score": (
-        "Mean over the cases of all sites, of the best model so far, by the metric that it is chosen by; absent before "
-        "a model was evaluated by it",
+        "Score of the best model so far, over the cases of the sites that scored it; absent before a model was scored",
         ("metric",),
+    ),
+    "model_has_site": (
+        "1 if the best model was made in a round with the site, 0 if not; absent for a model of round 0",
+        _SITE,
     ),
     "score_direction": ("1 if a higher score is better, -1 if a lower one is", ()),
     "metric_direction": (
@@ -157,6 +160,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
     if state.best_score is not None:
         yield "best_score", (plan.evaluation.metric,), state.best_score
+    yield from _model_samples(state)
     states = [site_state(state, job.connections, name) for name in plan.sites]
     for each in SITE_STATES:
         yield "sites", (each,), states.count(each)
@@ -168,6 +172,12 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield from _site_samples(name, state)
     yield from _label_samples(state)
     yield from _update_samples(state)
+
+
+def _model_samples(state: JobState) -> Iterator[Sample]:
+    sites = state.best_sites
+    for name in (*sites.trained, *sites.missing):
+        yield "model_has_site", (name,), name in sites.trained
 
 
 def _label_samples(state: JobState) -> Iterator[Sample]:

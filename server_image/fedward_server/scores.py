@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.estimates.roc import pooled_auc
 from fedward_protocol.scores.estimates.thresholds import choose_thresholds
-from fedward_protocol.scores.overall import mean_over_cases
+from fedward_protocol.scores.overall import WITHHELD, mean_over_cases
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -35,6 +36,15 @@ def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, flo
         if len(means) > 1:
             scores.setdefault(name_of_mean(name), scores[name])
     return scores
+
+
+def has_score(report: Evaluated, metric: str = "") -> bool:
+    """Return whether a site's evaluation adds to the overall value of a metric or, if that is empty, of any metric."""
+    if any(mean.count for name, mean in report.metrics.items() if name != WITHHELD and metric in (name, "")):
+        return True
+    (summaries,) = _summaries([report])
+    has_histograms = any(each != Histogram() for each in summaries.histograms.values())
+    return bool(summaries.noisy) or (has_histograms and metric in (AUC, ""))
 
 
 def thresholds(reports: Sequence[Evaluated]) -> dict[str, float]:

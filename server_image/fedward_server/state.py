@@ -14,14 +14,15 @@ from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.estimates.histograms import Histogram
-from fedward_protocol.scores.overall import WITHHELD, is_gain, is_kept
+from fedward_protocol.scores.overall import WITHHELD, awaits_first_score, is_outdated
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.secure_aggregation import exponents
 from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
-from fedward_server.scores import Evaluated, combine, thresholds
+from fedward_server.scores import Evaluated, combine, has_score, thresholds
 from fedward_server.screening import Conduct
+from fedward_server.selection import Attendance, Candidate, Selection
 
 Step = pb.MaskingStep
 _TIMED_ROUNDS = 5
@@ -87,6 +88,8 @@ class Site:
     """(attempt, round, digest) of the site's last update, so that a lost receipt can be given again."""
     evaluated_round: int = 0
     """The round of the model on which `metrics` were measured."""
+    scored_round: int | None = None
+    """The round of the last model for which the site released a score."""
 
     @property
     def reason_gone(self) -> Reason | None:
@@ -156,16 +159,13 @@ class JobState:
     """The secure aggregation of the open or closing round; None if the job uses none."""
     latest: events.Model | None = None
     previous: events.Model | None = None
-    best: events.Model | None = None
-    best_score: float | None = None
+    selection: Selection = field(default_factory=Selection)
     best_thresholds: Mapping[str, float] = field(default_factory=dict)
     """The threshold of each class of `data.targets`."""
-    evaluations_without_gain: int = 0
-    """The number of consecutive evaluations that did not improve the best score."""
     last_round: int = 0
     """The plan's last round, or the one after which its patience or the privacy budgets ran out."""
     scores: Mapping[str, float] = field(default_factory=dict)
-    """Means over all sites' cases, of the last model that they evaluated."""
+    """Means over all sites' cases, of the last model that they all evaluated."""
     metric_names: frozenset[str] = frozenset()
     """The names of the exported metrics: the plan's metric, and those that sites reported first, up to a limit."""
     evaluations: Mapping[str, events.SiteEvaluated] = field(default_factory=dict)
@@ -176,8 +176,6 @@ class JobState:
     initial: events.Model | None = None
     tested: frozenset[str] | None = None
     """The sites that have tested the best model; None until it is selected."""
-    best_parts: Mapping[str, int] | None = None
-    """By site, its last aggregated round up to that of the best model; None until a score selects a best model."""
     evaluated_round: int | None = None
     """The round of the model on which `scores` were measured."""
     label_evidence: Mapping[str, Evidence] = field(default_factory=dict)
@@ -201,8 +199,36 @@ class JobState:
     closed_rounds_s: float = 0.0
     """The seconds of all rounds that have ended."""
     timed_validation: TimedValidation | None = None
-    fallback: events.Model | None = None
-    """The model that counts as the best one while there is no score. Without it, the latest model does."""
+    validated_round: int | None = None
+    """The round of the last model that any site has scored."""
+
+    @property
+    def best(self) -> events.Model | None:
+        """The model that is final if the job ends now."""
+        chosen = self.selection.chosen
+        return chosen.model if chosen else None
+
+    @property
+    def best_score(self) -> float | None:
+        """The best model's score over the sites that scored it; None until a score has selected a model."""
+        return self.selection.best.score if self.selection.best else None
+
+    @property
+    def best_parts(self) -> Mapping[str, int] | None:
+        """By site, its last aggregated round up to that of the best model."""
+        chosen = self.selection.chosen
+        return chosen.last_rounds if chosen else None
+
+    @property
+    def best_sites(self) -> ModelSites:
+        """The sites that made and scored the best model."""
+        chosen = self.selection.chosen
+        return chosen.sites if chosen else ModelSites()
+
+    @property
+    def evaluations_without_gain(self) -> int:
+        """The number of consecutive evaluations that did not improve on the best model."""
+        return self.selection.without_gain
 
     @property
     def awaits_samples(self) -> bool:
@@ -212,23 +238,13 @@ class JobState:
     @property
     def validated(self) -> events.Model | None:
         """The model that the sites validate once the training has ended."""
-        return self.best if self.are_samples_compared else self.latest
+        finalist = self.selection.finalist
+        return self.best if self.are_samples_compared or finalist is None else finalist.model
 
     @property
     def thresholds(self) -> dict[str, float]:
         """Each class's decision threshold for the best model: the plan's, or else the one chosen in validation."""
         return {**self.best_thresholds, **given_thresholds(self.plan.data)}
-
-    @property
-    def best_sites(self) -> ModelSites:
-        """The sites that made and scored the best model."""
-        number = self.best.round if self.best else 0
-        if not number:
-            return ModelSites()
-        parts = self.best_parts or {name: site.part.update.round for name, site in self.sites.items() if site.part}
-        last = {site: parts.get(site, 0) for site in self.plan.training_sites}
-        missing = {site: each for site, each in last.items() if each < number}
-        return ModelSites(trained=tuple(site for site in last if site not in missing), missing=missing)
 
     @property
     def dismissed_sites(self) -> frozenset[str]:
@@ -306,9 +322,9 @@ class JobState:
 
     @property
     def kept_models(self) -> tuple[events.Model, ...]:
-        """The models to keep: the latest two, the best, the fallback and, for `trainAlone`, the initial one."""
+        """The models to keep: the latest two, those that can become final and, for `trainAlone`, the initial one."""
         initial = self.initial if self.plan.evaluation.train_alone else None
-        models = (self.latest, self.previous, self.best, self.fallback, initial)
+        models = (self.latest, self.previous, *self.selection.models, initial)
         return tuple({model.round: model for model in models if model is not None}.values())
 
     @property
@@ -484,7 +500,7 @@ def _score_last(state: JobState) -> JobState:
     reports = {site: state.evaluations[site] for site in state.plan.sites if site in state.evaluations}
     if state.are_samples_compared:
         return _score_delivered(state, reports)
-    return _score(state, state.latest, reports)
+    return _score(state, state.selection.finalist, reports, is_last=True)
 
 
 def _score_delivered(state: JobState, reports: Mapping[str, Evaluated]) -> JobState:
@@ -492,8 +508,10 @@ def _score_delivered(state: JobState, reports: Mapping[str, Evaluated]) -> JobSt
     sites = {
         name: site if WITHHELD in site.metrics else replace(site, metrics={}) for name, site in state.sites.items()
     }
-    unscored = _select_anew(replace(state, sites=sites), state.best)
-    return replace(_score(unscored, state.best, reports), best_parts=state.best_parts)
+    selection = state.selection.settled(state.plan)
+    return _score(
+        _select_anew(replace(state, sites=sites, selection=selection)), selection.chosen, reports, is_last=True
+    )
 
 
 def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
@@ -502,23 +520,21 @@ def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
     The scores are those of the previous global model, which the sites evaluated before they trained.
     """
     reports = {site: state.arrivals[site].report for site in state.plan.sites if site in closed.counted}
-    state = _score(state, state.latest, reports)
+    state = _score(state, state.selection.latest, reports)
     patience = state.plan.rounds.patience
     is_last = patience is not None and state.evaluations_without_gain >= patience
     return replace(state, last_round=closed.round if is_last else state.last_round)
 
 
 def _take_model(state: JobState, event: events.ModelMade) -> JobState:
+    state = replace(state, selection=replace(state.selection, compares_sites=event.compares_sites))
     if state.closed is not None:  # only now, because a round with secure aggregation may be closed again
         state = _time_round(_score_round(state, state.closed), state.closed, event.at)
-    state = replace(state, latest=event.model, previous=state.latest, best=state.best or event.model)
+    counted = state.closed.counted if state.closed is not None else ()
+    selection = state.selection.with_model(event, counted, state.plan, state.dismissed_sites)
+    state = replace(state, latest=event.model, previous=state.latest, selection=selection)
     if event.model.round == 0:
         return replace(state, initial=event.model)
-    if event.is_fallback:
-        state = replace(state, fallback=event.model)
-    if state.best_score is None:
-        state = replace(state, best=state.fallback or event.model)
-    counted = state.closed.counted if state.closed is not None else ()
     parts = {
         name: Part(state.arrivals[name], event.shares.get(name, 0.0), state.opened_at, event.measures.get(name))
         for name in counted
@@ -585,22 +601,20 @@ def _end_training(state: JobState, event: events.BudgetsSpent) -> JobState:
     )
     if state.best_score is None:
         return state
-    if state.evaluated_round and state.awaits_samples:
+    if state.validated_round and state.awaits_samples:
         return replace(state, are_samples_compared=True)
-    if state.evaluated_round:
+    if state.validated_round:
         return replace(state, tested=frozenset())
-    return _select_anew(state, state.latest)
+    return _select_anew(state)
 
 
-def _select_anew(state: JobState, model: events.Model | None) -> JobState:
-    """Restart the selection of the best model at `model`, because a site has begun or ceased to send its scores.
+def _select_anew(state: JobState) -> JobState:
+    """Restart the selection of the best model, because a site has begun or ceased to send its scores.
 
     Scores with and without that site's patients cannot be compared.
     """
-    if state.fallback and not state.are_samples_compared:
-        model = state.fallback
-    unselected = replace(state, best=model, best_score=None, best_parts=None, best_thresholds={}, held_out={})
-    return replace(unselected, scores={}, evaluated_round=None, evaluations_without_gain=0)
+    unselected = replace(state, selection=state.selection.without_scores(state.plan), best_thresholds={}, held_out={})
+    return replace(unselected, scores={}, evaluated_round=None, validated_round=None)
 
 
 def _judge_labels(state: JobState, summaries: Mapping[str, pb.Summaries]) -> JobState:
@@ -613,31 +627,57 @@ def _judge_labels(state: JobState, summaries: Mapping[str, pb.Summaries]) -> Job
     return replace(state, label_evidence=evidence, label_verdicts=verdicts)
 
 
-def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Evaluated]) -> JobState:
+def _score(
+    state: JobState, model: Candidate | None, reports: Mapping[str, Evaluated], *, is_last: bool = False
+) -> JobState:
     """Publish the sites' metrics of a model, average them over all cases, and keep the best model.
 
     The reports come in site order, so that the sums are the same on every replay.
     """
+    if model is None:
+        return state
     for name, report in reports.items():
         metrics = report.metrics
         if metrics and (WITHHELD in metrics) != (WITHHELD in state.sites[name].metrics):
-            state = _select_anew(state, model)
-        if metrics and model is not None:
+            state = _select_anew(state)
+        if metrics:
             state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model.round))
-    summaries = {name: pb.Summaries.FromString(each.summaries) for name, each in reports.items()}
-    state = _judge_labels(state, summaries)
+        if has_score(report, state.plan.evaluation.metric):
+            state = _with_site(state, name, replace(state.sites[name], scored_round=model.round))
+    state = _judge_labels(state, _summaries_of(reports))
     scores = combine(list(reports.values()), state.metric_names)
-    if scores:
-        state = replace(state, scores=scores, evaluated_round=model.round if model else None)
-    found = scores.get(state.plan.evaluation.metric)
-    if found is None:
+    if not scores:
         return state
-    direction = state.plan.evaluation.direction
-    without_gain = 0 if is_gain(found, state.best_score, direction) else state.evaluations_without_gain + 1
-    state = replace(state, evaluations_without_gain=without_gain)
-    if not is_kept(found, state.best_score, direction):
-        return state
-    parts = {name: site.part.update.round for name, site in state.sites.items() if site.part}
-    chosen = thresholds(list(reports.values())) if state.plan.data.has_classes else {}
-    held_out = _held_out(state.plan, summaries)
-    return replace(state, best=model, best_parts=parts, best_score=found, best_thresholds=chosen, held_out=held_out)
+    state = replace(state, validated_round=model.round)
+    # A mean without one of the sites would look like a gain or a loss. At the end it is better than none.
+    is_complete = not any(_is_score_missing(state, name, model.round, reports) for name in state.expected_sites)
+    if is_complete or (is_last and not state.evaluated_round) or not state.selection.compares_sites:
+        state = replace(state, scores=scores, evaluated_round=model.round)
+
+    selection = state.selection.with_validation(model, reports, state.plan, state.dismissed_sites)
+    best = selection.best
+    if best is None or best is state.selection.best:
+        return replace(state, selection=selection)
+    chosen = thresholds(list(best.reports.values())) if state.plan.data.has_classes else {}
+    held_out = _held_out(state.plan, _summaries_of(best.reports))
+    return replace(state, selection=selection, best_thresholds=chosen, held_out=held_out)
+
+
+def _summaries_of(reports: Mapping[str, Evaluated]) -> dict[str, pb.Summaries]:
+    return {name: pb.Summaries.FromString(report.summaries) for name, report in reports.items()}
+
+
+def _is_score_missing(state: JobState, name: str, model_round: int, reports: Mapping[str, Evaluated]) -> bool:
+    """Return whether a model's validation lacks the score of a site that is expected to score the job's models."""
+    site = state.sites[name]
+    if WITHHELD in site.metrics or (name in reports and has_score(reports[name], state.plan.evaluation.metric)):
+        return False
+    attendance = state.selection.attendance.get(name, Attendance())
+    if attendance.rounds and attendance.has_lapsed(state.round - 1):
+        return False
+    if site.scored_round is not None:
+        return name not in reports or not is_outdated(site.scored_round, model_round)
+    if name in reports and has_score(reports[name]):
+        return False  # it measures only other metrics
+    can_score = site.cases is None or site.cases.validation > 0
+    return can_score and awaits_first_score(model_round, state.plan.rounds.count)

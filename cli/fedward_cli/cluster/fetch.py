@@ -206,7 +206,8 @@ def _write(folder: Folder, job: Manifest, state: State) -> Path:
     report = write_cluster_job(folder, ended, observations(history.read_bytes()), model if model.exists() else None)
     for received in (history, model):
         received.unlink(missing_ok=True)
-    TensorBoard(folder.out, folder.read_plan().evaluation.metric).write(
+    plan = folder.read_plan()
+    TensorBoard(folder.out, plan.evaluation.metric, plan.rounds.count).write(
         read_rounds(folder.out), read_closed(folder.out), is_over=state == "Completed"
     )
     if tracking := job["spec"].get("tracking"):

@@ -218,7 +218,7 @@ class Run:
     async def _federate(self, afterwards: AsyncExitStack) -> Result:
         """Train the federation and deliver its model. The fork servers run until `afterwards` is closed."""
         plan, now = self.attempt.plan, datetime.now(UTC)
-        self.tensorboard = TensorBoard(self.folder.out, plan.evaluation.metric)
+        self.tensorboard = TensorBoard(self.folder.out, plan.evaluation.metric, plan.rounds.count)
         self.tensorboard.write(self.history.records, read_closed(self.folder.out))
         sockets = afterwards.enter_context(tempfile.TemporaryDirectory(prefix="fedward-", dir=socket_root()))
         socket = Path(sockets, "programs")

@@ -22,6 +22,8 @@ from fedward_cli.records.files import (
 )
 from fedward_cli.records.metrics import Metrics
 from fedward_protocol.plan import Name
+from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.overall import is_outdated
 
 
 class Release(Record):
@@ -170,3 +172,28 @@ def noisy_curve(records: Iterable[RoundRecord], metric: str) -> dict[int, float]
 def pooled_aucs(records: Iterable[RoundRecord]) -> dict[int, float]:
     """Return the pooled AUC on the validation cases, by the model's round."""
     return {record.evaluated_round: record.pooled_auc for record in records if record.pooled_auc is not None}
+
+
+def comparable_models(records: Iterable[RoundRecord], metric: str) -> set[int]:
+    """Return the rounds of the models whose overall values of a metric cover the same sites.
+
+    These are as many sites as have scored any one model in the second half of the rounds, so that a site which has left
+    early does not end the curve.
+    """
+    scored: dict[int, set[str]] = {}
+    for record in records:
+        if _adds_to_overall(record, metric):
+            scored.setdefault(record.evaluated_round, set()).add(record.site)
+    if not scored:
+        return set()
+    last = max(scored)
+    recent = (number for number in scored if not is_outdated(number, last))
+    fullest = max(recent, key=lambda number: (len(scored[number]), number))
+    return {number for number, sites in scored.items() if sites == scored[fullest]}
+
+
+def _adds_to_overall(record: RoundRecord, metric: str) -> bool:
+    if metric == AUC and record.pooled_auc is not None and record.metrics:
+        return True  # a site with one class has no AUC of its own
+    mean = record.metrics.get(metric)
+    return metric in record.noisy_scores or (mean is not None and mean.count > 0)

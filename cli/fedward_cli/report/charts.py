@@ -96,7 +96,7 @@ def _plot(
 ) -> Plot | None:
     """Lay out the sites' `curves` and the named `overall` one, on an axis from 0 to at least `least_top`."""
     name, mean = overall
-    if not curves or len(mean) < 2:
+    if not curves or not mean or len(set(mean).union(*curves.values())) < 2:
         return None
     values = [value for curve in (*curves.values(), mean) for value in curve.values()]
     low, high = min(0.0, *values), max(least_top, *values)

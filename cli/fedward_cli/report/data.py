@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fedward_cli.records import Baselines, Metrics, Result, RoundRecord
 from fedward_cli.records.metrics import overall_score
-from fedward_cli.records.rounds import noisy_curve, pooled_aucs
+from fedward_cli.records.rounds import comparable_models, noisy_curve, pooled_aucs
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.reasons import Reason, describe
 
@@ -82,7 +82,7 @@ def curves(records: Iterable[RoundRecord], metric: str) -> dict[str, dict[int, f
 
 
 def overall_curve(records: Sequence[RoundRecord], metric: str) -> dict[int, float]:
-    """Return the overall score of each model, by which the best one is selected."""
+    """Return the overall score of each model, except where other sites have scored it and the value would mislead."""
     by_model: dict[int, dict[str, Metrics]] = {}
     for record in records:
         if record.metrics:
@@ -90,7 +90,8 @@ def overall_curve(records: Sequence[RoundRecord], metric: str) -> dict[int, floa
     pooled = pooled_aucs(records)
     scores = {number: overall_score(metric, sites.values(), pooled.get(number)) for number, sites in by_model.items()}
     scores.update(noisy_curve(records, metric))
-    return {number: score for number, score in sorted(scores.items()) if score is not None}
+    comparable = comparable_models(records, metric)
+    return {number: score for number, score in sorted(scores.items()) if score is not None and number in comparable}
 
 
 def overall_curves(records: Sequence[RoundRecord]) -> dict[str, dict[int, float]]:

@@ -26,7 +26,7 @@ from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.folders.stripping import disclosure_warning, strip_weights
 from fedward_cli.records import REPORT, RESULT, Result, read_closed, read_result, read_rounds
 from fedward_cli.tracking.local_store import is_local
-from fedward_cli.tracking.points import Point, delivered_points, is_internal, points_of
+from fedward_cli.tracking.points import Point, delivered_points, is_internal, points_of_round
 from fedward_protocol.plan import Plan
 
 JOB_TAG = "fedward.job_uid"
@@ -140,8 +140,7 @@ class RunLogger:
         closed = [each for each in read_closed(self._folder.out) if each.round > self.logged]
         parts = read_rounds(self._folder.out) if closed else ()
         for each in closed:
-            trained = [part for part in parts if part.round == each.round and part.has_update]
-            self._log(run_id, points_of(trained, each, self._plan.evaluation.metric))
+            self._log(run_id, points_of_round(parts, each, self._plan.evaluation.metric, self._plan.rounds.count))
             self._client.set_tag(run_id, ROUND_TAG, each.round)
             self.logged = each.round
 
@@ -157,8 +156,8 @@ class RunLogger:
         run_id, result = run.info.run_id, self._result()
         ended_at = result.finished_at.timestamp() if result and result.finished_at else time.time()
         if result and result.state == "Completed":
-            final = [part for part in read_rounds(self._folder.out) if not part.has_update]
-            self._log(run_id, points_of(final, None, self._plan.evaluation.metric))
+            records = read_rounds(self._folder.out)
+            self._log(run_id, points_of_round(records, None, self._plan.evaluation.metric, self._plan.rounds.count))
             self._log(run_id, delivered_points(result, ended_at))
         if result:
             self._client.log_batch(run_id, tags=[RunTag(*each) for each in _tags(result).items()])

@@ -11,8 +11,9 @@ from typing import Any
 
 from fedward_cli.records import ClosedRound, Result, RoundRecord
 from fedward_cli.records.metrics import Metrics, overall_metrics, overall_score, shown_metric
-from fedward_cli.records.rounds import mean_loss, noisy_curve, pooled_aucs
+from fedward_cli.records.rounds import comparable_models, mean_loss, noisy_curve, pooled_aucs
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.scores.overall import awaits_first_score
 from fedward_protocol.scores.region_metrics import DOUBTS
 
 _OVERVIEW = "0_overview/"
@@ -44,19 +45,47 @@ class Point:
         return self.name if self.site is None else f"{self.site}/{self.name}"
 
 
-def points_of(parts: Sequence[RoundRecord], closed: ClosedRound | None, chosen_by: str) -> list[Point]:
+def points_of_round(
+    records: Sequence[RoundRecord], closed: ClosedRound | None, chosen_by: str, planned_rounds: int
+) -> list[Point]:
+    """Return the points of a closed round or, for None, of the last validation, given a run's records so far.
+
+    A point cannot be taken back, so the overall scores are left out if the validation lacks a site that has scored
+    before, or one that may still join in the first half of the rounds.
+    """
+    if closed is None:
+        parts = [record for record in records if not record.has_update]
+        is_site_awaited = False
+    else:
+        records = [record for record in records if record.round <= closed.round]
+        parts = [record for record in records if record.round == closed.round and record.has_update]
+        is_site_unseen = not {record.site for record in records}.issuperset(closed.missing)
+        is_site_awaited = is_site_unseen and awaits_first_score(closed.round - 1, planned_rounds)
+    if not parts:
+        return []
+    metric = shown_metric(chosen_by, (name for part in parts for name in part.metrics))
+    comparable = comparable_models(records, metric)
+    lacks_site = is_site_awaited or (bool(comparable) and parts[0].evaluated_round not in comparable)
+    return points_of(parts, closed, chosen_by, has_overall_scores=not lacks_site)
+
+
+def points_of(
+    parts: Sequence[RoundRecord], closed: ClosedRound | None, chosen_by: str, *, has_overall_scores: bool = True
+) -> list[Point]:
     """Return the points of one round, or of the evaluation of the last model.
 
     Args:
         parts: Each site's record of the round. All of them evaluated the same model.
         closed: The round as a whole; None for the evaluation.
         chosen_by: The metric that the best model is chosen by.
+        has_overall_scores: False if they would lack a site.
     """
     if not parts:
         return []
     at = closed.closed_at if closed else max(part.received_at or 0.0 for part in parts)
     measured = parts[0].evaluated_round
-    points = [Point(name, value, measured, at) for name, value in _measured(parts, chosen_by).items()]
+    overall = _measured(parts, chosen_by) if has_overall_scores else {}
+    points = [Point(name, value, measured, at) for name, value in overall.items()]
     if closed:
         points += [Point(name, value, closed.round, at) for name, value in _federation_values(parts, closed).items()]
     for part in parts:
@@ -164,9 +193,11 @@ class TensorBoard:
     Args:
         out: the run's folder.
         metric: the metric by which the best model is chosen.
+        planned_rounds: the job's `rounds.count`.
     """
 
-    def __init__(self, out: Path, metric: str) -> None:
+    def __init__(self, out: Path, metric: str, planned_rounds: int = 0) -> None:
+        self._planned_rounds = planned_rounds
         self._folder, self._metric = out / "tensorboard", metric
         self._writers: dict[str, Any] = {}
         shutil.rmtree(self._folder, ignore_errors=True)
@@ -183,10 +214,9 @@ class TensorBoard:
         """
         points = []
         for closed in rounds:
-            parts = [record for record in records if record.round == closed.round and record.has_update]
-            points += points_of(parts, closed, self._metric)
+            points += points_of_round(records, closed, self._metric, self._planned_rounds)
         if is_over:
-            points += points_of([record for record in records if not record.has_update], None, self._metric)
+            points += points_of_round(records, None, self._metric, self._planned_rounds)
         for point in [*_overview(points, records, self._metric), *points]:
             self._writer(point.site or "").add_scalar(point.name, point.value, point.step, wall_time=point.at)
         for writer in self._writers.values():

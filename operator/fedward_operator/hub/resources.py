@@ -41,7 +41,7 @@ JOB_FAILED, MODEL_FAILED = 3, 4
 _PLAN = mount("plan", read=True)
 
 _GIB = 2**30
-_SHARED_COPIES = 13
+_SHARED_COPIES = 15
 """The copies of the model beside the sites' updates, with the optimiser and the evaluation that need the most."""
 _JOURNAL_NBYTES = 256 << 10
 """The room for one site's scores and events in one round."""

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_operator.api.typed_dicts import FederatedJobDict, FederatedJobStatusDict
+from fedward_operator.api.typed_dicts import FederatedJobDict, FederatedJobStatusDict, ModelInStatusDict
 from fedward_operator.hub.cache import FederatedJobView, HubCaches
 from fedward_operator.hub.losses import read_losses
 from fedward_operator.hub.planning import evaluation_of
@@ -52,6 +52,7 @@ class Results:
             yield "job_evaluated_round", key, status["evaluatedRound"]
         if "model" in status:
             yield "job_model_round", key, status["model"]["round"]
+            yield from _model_samples(key, status["model"])
         yield from _label_samples(key, status)
         selection = _selection_of(job)
         if selection is None:
@@ -64,6 +65,12 @@ class Results:
         if len(metrics) <= self._room:  # all or none, or a dashboard could name the wrong site as the worst
             self._room -= len(metrics)
             yield from metrics
+
+
+def _model_samples(key: tuple[str, str], model: ModelInStatusDict) -> Iterator[Sample]:
+    trained = model.get("sites", [])
+    for site in (*trained, *model.get("missingSites", ())):
+        yield "job_model_has_site", (*key, site), site in trained
 
 
 def _label_samples(key: tuple[str, str], status: FederatedJobStatusDict) -> Iterator[Sample]:

@@ -58,6 +58,19 @@ def is_gain(score: float, best: float | None, direction: Direction) -> bool:
     return score != best and is_kept(score, best, direction)
 
 
+def is_outdated(model_round: int, later_round: int) -> bool:
+    """Return whether a model has had less than half of a later one's rounds, so that its sites set no standard."""
+    return 2 * model_round < later_round
+
+
+def awaits_first_score(model_round: int, planned_rounds: int) -> bool:
+    """Return whether a running job shows no overall score for a model if a site has never sent one.
+
+    That site may yet join, or get over its `minCases`, and the curve would then jump.
+    """
+    return 2 * model_round <= planned_rounds
+
+
 def direction_warning(evaluation: Evaluation, regions: Collection[str] | None) -> str | None:
     """Return a warning if a job's direction contradicts what is known about its metric."""
     known = direction_of(evaluation.metric, regions or ())

@@ -53,7 +53,11 @@ class Run:
                         self.start_attempt()  # as the hub's operator does
                 case Aggregate(closed):
                     shares = dict.fromkeys(closed.counted, 1 / len(closed.counted))
-                    self.record(events.ModelMade(at=self.now, model=model(closed.round), seconds=1, shares=shares))
+                    self.record(
+                        events.ModelMade(
+                            at=self.now, model=model(closed.round), seconds=1, shares=shares, compares_sites=True
+                        )
+                    )
                 case Wait():
                     if not self.answer():
                         return

@@ -6,7 +6,6 @@ from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_protocol.plan import Rounds, Training
 from fedward_protocol.scores.overall import WITHHELD
-from fedward_server import events
 
 
 async def test_the_aggregator_keeps_the_model_of_the_middle_penalty(tmp_path, initial):
@@ -33,7 +32,8 @@ async def test_the_aggregator_keeps_the_model_of_the_middle_penalty(tmp_path, in
 )
 def test_only_a_score_displaces_the_fallback(later, best):
     job = SimulatedJob(sites=("east",), rounds=4, metric="auc").start()
-    job.record(events.ModelMade, model=job.model(1), seconds=0, shares={}, is_fallback=True)
+    job.submit("east")
+    job.close(is_fallback=True)
     for metrics in ({}, *later):
         job.submit("east", metrics)
         job.close()

@@ -1502,7 +1502,7 @@ spec:
                 minimum: 1
               metrics:
                 type: object
-                description: Over the validation cases of all sites, of the last evaluated model. With evaluation.sampleFraction,
+                description: Over the validation cases of all sites, of the last model that they all evaluated. With evaluation.sampleFraction,
                   all scores are of samples until the final model is validated
                 maxProperties: 1088
                 additionalProperties:
@@ -1531,7 +1531,7 @@ spec:
                     pattern: ^[0-9a-f]{64}$
                   score:
                     type: number
-                    description: Its evaluation.metric over the validation cases of the sites that scored it
+                    description: Its evaluation.metric over the sites that validated it
                   thresholds:
                     type: object
                     description: 'Of a classifier: the probability from which each class is predicted'

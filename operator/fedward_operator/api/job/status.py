@@ -51,9 +51,7 @@ class ModelInStatus(Resource):
 
     round: int = Field(ge=0, description="Round that produced it")
     sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
-    score: float | None = Field(
-        None, description="Its evaluation.metric over the validation cases of the sites that scored it"
-    )
+    score: float | None = Field(None, description="Its evaluation.metric over the sites that validated it")
     thresholds: dict[str, float] | None = Field(
         None, max_length=256, description="Of a classifier: the probability from which each class is predicted"
     )
@@ -156,7 +154,7 @@ class FederatedJobStatus(Resource):
     metrics: dict[MetricName, float] | None = Field(
         None,
         max_length=MOST_JOB_METRICS,
-        description="Over the validation cases of all sites, of the last evaluated model. With "
+        description="Over the validation cases of all sites, of the last model that they all evaluated. With "
         "evaluation.sampleFraction, all scores are of samples until the final model is validated",
     )
     score: float | None = Field(None, description="Value of evaluation.metric")

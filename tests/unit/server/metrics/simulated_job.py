@@ -57,12 +57,19 @@ class SimulatedJob:
         means = {name: events.Mean(sum=total, count=count) for name, (total, count) in (metrics or {}).items()}
         self.take(update_arrived(site, means, at=self.now, round=self.state.round, **changes))
 
-    def close(self):
+    def close(self, **made):
         counted = {site: bytes(32) for site in self.plan.sites if site in self.state.arrivals}
         missing = tuple(site for site in self.plan.sites if site not in counted)
         self.record(events.RoundClosed, round=self.state.round, counted=counted, missing=missing, why="")
         shares = dict.fromkeys(counted, 1 / len(counted))
-        self.record(events.ModelMade, model=self.model(self.state.round), seconds=0.25, shares=shares)
+        self.record(
+            events.ModelMade,
+            model=self.model(self.state.round),
+            seconds=0.25,
+            shares=shares,
+            compares_sites=True,
+            **made,
+        )
 
     def model(self, number):
         return events.Model(round=number, digest=bytes([number % 256]) * 32, nbytes=10)

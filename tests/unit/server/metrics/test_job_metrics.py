@@ -64,7 +64,7 @@ def test_the_best_score_uses_the_jobs_metric_and_never_gets_worse():
 
 
 def test_each_known_metric_has_its_own_direction():
-    job = SimulatedJob(metric="kappa").start()
+    job = SimulatedJob(sites=("east",), metric="kappa").start()
     names = ("kappa", "accuracy", "log_loss", "hd95_et", "volume")
     job.submit("east", dict.fromkeys(names, (5.0, 10)))
     job.close()

@@ -1,0 +1,295 @@
+"""Choose a job's final model among models that different sites have made and scored.
+
+A model's sites are those of the round that made it. Of two models, the one that lacks fewer sites is preferred, because
+a site that is away cannot report how much a model has forgotten of it. Otherwise the scores decide, at the sites that
+have scored both. With every site in every round, this is the model with the best score.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Set
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from functools import reduce
+
+from fedward_protocol.model_sites import ModelSites
+from fedward_protocol.plan import Plan
+from fedward_protocol.scores.overall import is_gain, is_kept, is_outdated
+from fedward_server import events
+from fedward_server.scores import Evaluated, combine, has_score
+
+_FEW_ROUNDS = 2
+"""An absence of so many rounds is brief, and models that are so far apart are equally far trained."""
+
+
+@dataclass(frozen=True, slots=True)
+class Attendance:
+    """The number of rounds in which a site's update was aggregated, and the last of them."""
+
+    rounds: int = 0
+    last: int = 0
+
+    def has_lapsed(self, round_number: int) -> bool:
+        """Return whether the site, unless it returns, is away by that round for longer than it has trained.
+
+        It then no longer holds the choice back, so that an early departure does not freeze the job.
+        """
+        return round_number - self.last > self.rounds
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A model with its sites and its validation.
+
+    Attributes:
+        last_rounds: By site, the last round up to the model's in which its update was aggregated, or 0.
+        refused: The sites whose updates arrived in its round, but were left out.
+        reports: The validations, by site. A site may have answered without a score.
+        scored: The sites whose reports have a score.
+        score: The plan's metric over these sites.
+    """
+
+    model: events.Model
+    last_rounds: Mapping[str, int]
+    refused: frozenset[str] = frozenset()
+    reports: Mapping[str, Evaluated] = field(default_factory=dict)
+    scored: frozenset[str] = frozenset()
+    score: float | None = None
+
+    @property
+    def round(self) -> int:
+        return self.model.round
+
+    @property
+    def sites(self) -> ModelSites:
+        """The sites that made the model, the job's other ones, and those that scored it."""
+        trained = tuple(site for site, last in self.last_rounds.items() if last and not self.lacks(site))
+        missing = {site: last for site, last in self.last_rounds.items() if self.lacks(site)}
+        scored = tuple(site for site in self.last_rounds if site in self.scored)
+        return ModelSites(trained=trained, missing=missing, scored=scored)
+
+    @property
+    def forgotten(self) -> set[str]:
+        """The sites that had not trained yet when the model was made, or had been away more than briefly."""
+        lacked = {site: last for site, last in self.last_rounds.items() if self.lacks(site)}
+        return {site for site, last in lacked.items() if not last or self.round - last > _FEW_ROUNDS}
+
+    def was_absent(self, site: str) -> bool:
+        """Return whether the model lacks a site because its update did not arrive."""
+        return self.lacks(site) and site not in self.refused
+
+    def lacks(self, site: str) -> bool:
+        """Return whether the model was made in a round without this training site."""
+        return self.last_rounds.get(site, self.round) < self.round
+
+    def with_reports(self, reports: Mapping[str, Evaluated], plan: Plan) -> Candidate:
+        """Return a copy that has these validations, in the plan's order so that every replay gives the same sums."""
+        metric = plan.evaluation.metric
+        ordered = {site: reports[site] for site in plan.sites if site in reports}
+        score = combine(list(ordered.values()), [metric]).get(metric) if metric else None
+        scored = frozenset(site for site, report in ordered.items() if score is not None and has_score(report, metric))
+        return replace(self, reports=ordered, scored=scored, score=score)
+
+    def score_at(self, sites: Set[str], metric: str) -> float | None:
+        """Return the score over the validation patients of just these sites."""
+        if sites == self.scored:
+            return self.score
+        return combine([report for site, report in self.reports.items() if site in sites], [metric]).get(metric)
+
+
+class Verdict(Enum):
+    """How a newer model compares with an older one."""
+
+    BETTER = auto()
+    """It lacks fewer sites, or has the better score."""
+    EQUAL = auto()
+    WORSE = auto()
+    LACKING = auto()
+    """It lacks more sites, whatever its score."""
+    UNKNOWN = auto()
+    """No site has scored both."""
+
+    @property
+    def replaces(self) -> bool:
+        """Whether the newer model is preferred. In doubt it is, because it was trained longer."""
+        return self not in (Verdict.WORSE, Verdict.LACKING)
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """The terms on which two models are compared.
+
+    Attributes:
+        present: The sites that a model should not lack.
+        revoked: The sites whose scores no longer count.
+    """
+
+    plan: Plan
+    present: frozenset[str]
+    revoked: frozenset[str]
+
+    @classmethod
+    def in_round(cls, number: int, attendance: Mapping[str, Attendance], plan: Plan, revoked: frozenset[str]) -> Terms:
+        """Return the terms without the sites that have lapsed by this round."""
+        present = frozenset(site for site, each in attendance.items() if not each.has_lapsed(number))
+        return cls(plan, present - revoked, revoked)
+
+    def compare(self, older: Candidate, newer: Candidate) -> Verdict:
+        """Compare two models by their sites, and then by their scores."""
+        if by_sites := self._compare_sites(older, newer):
+            return by_sites
+        common = (older.scored & newer.scored) - self.revoked
+        before, after = (each.score_at(common, self.plan.evaluation.metric) for each in (older, newer))
+        if before is None or after is None:
+            return Verdict.UNKNOWN
+        return _compare_scores(before, after, self.plan)
+
+    def prefer(self, older: Candidate, newer: Candidate) -> Candidate:
+        """Return the better of two models."""
+        return newer if self.compare(older, newer).replaces else older
+
+    def reserve(self, best: Candidate, candidates: Collection[Candidate]) -> Candidate | None:
+        """Return the best of the trained models that have other sites than `best`."""
+        if self.plan.model.local:
+            return None  # the sites would no longer have its local layers
+        others = [each for each in candidates if each.round and each.forgotten != best.forgotten]
+        return reduce(self.prefer, sorted(others, key=lambda each: each.round)) if others else None
+
+    def _compare_sites(self, older: Candidate, newer: Candidate) -> Verdict | None:
+        if older.round == 0 and self.plan.model.initial is None:
+            return None  # untrained weights are fitted to no site, and must not displace a trained model for that
+        before, after = len(older.forgotten & self.present), len(newer.forgotten & self.present)
+        if older.round == 0:
+            before = len(self.present - older.reports.keys())
+        # In a large federation some site misses nearly every round, so smaller gaps lapse with the older model's age.
+        if before == after and not is_outdated(older.round, newer.round):
+            before, after = self._count_gaps(older, newer), self._count_gaps(newer, older)
+        if before == after:
+            return None
+        return Verdict.BETTER if after < before else Verdict.LACKING
+
+    def _count_gaps(self, candidate: Candidate, other: Candidate) -> int:
+        return sum(self._is_gap(site, candidate, other) for site in self.present)
+
+    def _is_gap(self, site: str, candidate: Candidate, other: Candidate) -> bool:
+        """Return whether a model may be worse at a site than the other model, without the scores showing it."""
+        if candidate.lacks(site) and not other.lacks(site):
+            return not self._is_unharmed(site, candidate, other)
+        if site in candidate.scored or site not in other.scored:
+            return False
+        if site in candidate.reports:
+            return True  # minCases can withhold a program's scores because they are poor
+        # A site that was away for the validation only is no reason to give up many rounds of training.
+        return abs(candidate.round - other.round) <= _FEW_ROUNDS
+
+    def _is_unharmed(self, site: str, candidate: Candidate, other: Candidate) -> bool:
+        """Return whether a site that missed a model's round has validated it, and found it no worse than the other."""
+        if site not in candidate.scored or site in candidate.forgotten:
+            return False
+        evaluation = self.plan.evaluation
+        own, rival = (each.score_at({site}, evaluation.metric) for each in (candidate, other))
+        return own is not None and is_kept(own, rival, evaluation.direction)
+
+
+def _compare_scores(before: float | None, after: float, plan: Plan) -> Verdict:
+    if is_gain(after, before, plan.evaluation.direction):
+        return Verdict.BETTER
+    return Verdict.EQUAL if is_kept(after, before, plan.evaluation.direction) else Verdict.WORSE
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The models that can still become a job's final model.
+
+    Attributes:
+        compares_sites: False while the journal is that of a release before 0.11, which compared only overall scores.
+        finalist: The latest model that lacks no more sites than an earlier one. The last validation takes it.
+        fallback: The model that is final if no score selects one. Without it, the finalist is.
+        best: The best of the validated models.
+        reserve: The best validated model with other sites than `best`. It takes over if a site lapses or returns.
+        without_gain: The number of consecutive validations that have brought no gain on equal terms.
+    """
+
+    compares_sites: bool = False
+    attendance: Mapping[str, Attendance] = field(default_factory=dict)
+    latest: Candidate | None = None
+    finalist: Candidate | None = None
+    fallback: Candidate | None = None
+    best: Candidate | None = None
+    reserve: Candidate | None = None
+    without_gain: int = 0
+
+    @property
+    def chosen(self) -> Candidate | None:
+        """The model that is final if the job ends now."""
+        return self.best or self.fallback or self.finalist
+
+    @property
+    def models(self) -> list[events.Model]:
+        """The models whose files are needed."""
+        return [each.model for each in (self.finalist, self.fallback, self.best, self.reserve) if each is not None]
+
+    def with_model(
+        self, made: events.ModelMade, counted: Collection[str], plan: Plan, revoked: frozenset[str]
+    ) -> Selection:
+        """Return the selection after a model was made in a round with the updates of the sites `counted`."""
+        number = made.model.round
+        refused = frozenset(site for site, measure in made.measures.items() if measure.is_refused)
+        attendance = {site: self.attendance.get(site, Attendance()) for site in plan.training_sites}
+        attendance |= {site: Attendance(attendance[site].rounds + 1, number) for site in counted if site not in refused}
+        latest = Candidate(made.model, {site: each.last for site, each in attendance.items()}, refused)
+
+        # The finalist and the fallback are needed only at the end, so what counts is who will have lapsed by then.
+        terms = Terms.in_round(plan.rounds.count, attendance, plan, revoked)
+        finalist = latest
+        if self.compares_sites and self.finalist is not None and self.finalist.round > 0:
+            # Training can also end early, just after a site has missed a round.
+            recent = {site for site, each in attendance.items() if each.last and number - each.last <= _FEW_ROUNDS}
+            finalist = replace(terms, present=terms.present | (recent - revoked)).prefer(self.finalist, latest)
+        if plan.model.local and self.best is not None and finalist.round < number - 1:
+            # Sites keep their local layers only for the best model and the last two.
+            finalist = self.best.with_reports({}, plan)
+
+        fallback = finalist if made.is_fallback else self.fallback
+        if self.compares_sites and fallback is not None and plan.validates(number):
+            has_more_sites = len(finalist.forgotten & terms.present) < len(fallback.forgotten & terms.present)
+            fallback = finalist if has_more_sites else fallback
+        return replace(self, attendance=attendance, latest=latest, finalist=finalist, fallback=fallback)
+
+    def with_validation(
+        self, validated: Candidate, reports: Mapping[str, Evaluated], plan: Plan, revoked: frozenset[str]
+    ) -> Selection:
+        """Return the selection after the sites have validated a model, which they may have validated before."""
+        rivals = [each for each in (self.best, self.reserve) if each is not None]
+        earlier = next((each.reports for each in rivals if each.round == validated.round), {})
+        new = validated.with_reports({**earlier, **reports}, plan)
+        if new.score is None or self.latest is None:
+            return self
+        if not self.compares_sites:
+            verdict = _compare_scores(self.best.score if self.best else None, new.score, plan)
+            without_gain = 0 if verdict is Verdict.BETTER else self.without_gain + 1
+            return replace(self, best=new if verdict.replaces else self.best, without_gain=without_gain)
+
+        terms = Terms.in_round(self.latest.round, self.attendance, plan, revoked)
+        rivals = sorted((each for each in rivals if each.round != new.round), key=lambda each: each.round)
+        if not rivals:
+            return replace(self, best=new, reserve=None, without_gain=0)
+        holder = reduce(terms.prefer, rivals)
+        best = terms.prefer(*sorted((holder, new), key=lambda each: each.round))
+        without_gain = self.without_gain if holder is self.best else 0
+        match terms.compare(holder, new):
+            case Verdict.BETTER:
+                without_gain = 0
+            case Verdict.EQUAL | Verdict.WORSE:
+                without_gain += 1
+        return replace(self, best=best, reserve=terms.reserve(best, [*rivals, new]), without_gain=without_gain)
+
+    def settled(self, plan: Plan) -> Selection:
+        """Return a selection in which the chosen model is final, whatever its next scores are."""
+        chosen = self.chosen and self.chosen.with_reports({}, plan)
+        return replace(self, fallback=chosen, best=None, reserve=None)
+
+    def without_scores(self, plan: Plan) -> Selection:
+        """Return the selection as if no model had been validated."""
+        finalist = self.latest if plan.model.local and self.best is not None else self.finalist
+        return replace(self, finalist=finalist, best=None, reserve=None, without_gain=0)

@@ -1,0 +1,265 @@
+"""The final model, early stopping and the overall scores of a job in which sites are absent or send no score."""
+
+import json
+import subprocess
+import sys
+from contextlib import AsyncExitStack
+
+import pytest
+from hack import releases
+from hypothesis import given
+from hypothesis import strategies as st
+from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient, update
+from tests.unit.server.metrics.simulated_job import SimulatedJob
+
+from fedward_protocol.model_sites import ModelSites
+from fedward_protocol.plan import Evaluation, FedAvg, Model, Network, Plan, Rounds
+from fedward_protocol.wire import federation_pb2 as pb
+from fedward_server import events
+from fedward_server.journal import read_events
+from fedward_server.messages import History, instruction_for
+from fedward_server.state import Phase, replay
+
+LEVELS = {"easy": 0.5, "hard": 0.1, "third": 0.3}
+UNTIL_THE_END = 99
+
+
+def rising(site, number):
+    return LEVELS[site] + number / 100
+
+
+def peaking_at(peak):
+    return lambda site, number: LEVELS[site] + 0.3 - abs(number - peak) / 100
+
+
+def silent(site, models, score=rising):
+    return lambda name, number: None if name == site and number in models else score(name, number)
+
+
+def run(away, score=rising, *, rounds=12, every=1, patience=None, fallback=None, watch=lambda job: None, **changes):
+    """Run a job in which sites miss the rounds in `away`. The round after the last one is the last validation."""
+    job = SimulatedJob(sites=tuple(dict.fromkeys(["easy", "hard", *away])), rounds=rounds)
+    changes["rounds"] = job.plan.rounds.model_copy(update={"patience": patience})
+    job.plan = job.plan.model_copy(update={"evaluation": Evaluation(metric="dice", every=every), **changes})
+    job.restart()
+    job.start()
+
+    def present(number):
+        return [site for site in job.plan.sites if number not in away.get(site, ())]
+
+    def dice(site, number):
+        value = score(site, number) if job.plan.validates(number) or job.state.phase is Phase.EVALUATING else None
+        return {} if value is None else {"dice": (value, 1)}
+
+    while job.state.phase is Phase.TRAINING:
+        for site in present(job.state.round):
+            job.submit(site, dice(site, job.state.round - 1))
+        job.close(is_fallback=job.state.round == fallback)
+        watch(job)
+    for site in present(job.state.round + 1):
+        number = instruction_for(job.state, site).evaluate.model.round
+        metrics = {name: events.Mean(sum=value, count=1) for name, (value, _) in dice(site, number).items()}
+        job.record(events.SiteEvaluated, site=site, round=job.state.round, metrics=metrics, seconds=0)
+    job.record(events.JobCompleted, missing=())
+    return job
+
+
+def after(number):
+    return range(number + 1, UNTIL_THE_END)
+
+
+@pytest.mark.parametrize(
+    ("away", "score", "every", "final"),
+    [
+        pytest.param({"hard": range(1, 5)}, rising, 1, 12, id="a hard site joins late"),
+        pytest.param({"hard": range(1, 5)}, peaking_at(2), 1, 5, id="the peak was before it joined"),
+        pytest.param({"hard": after(9)}, rising, 6, 9, id="it leaves between two validations"),
+        pytest.param({"hard": after(9)}, rising, 1, 8, id="the model before has everybody's score"),
+        pytest.param({"hard": after(9)}, peaking_at(2), 2, 2, id="it leaves long after the peak"),
+        pytest.param({"hard": [12]}, rising, 12, 11, id="it misses the last round, the only one validated"),
+        pytest.param({"hard": after(2)}, rising, 1, 12, id="it leaves early"),
+        pytest.param({"hard": after(5)}, peaking_at(8), 2, 8, id="the peak passes while it may return"),
+        pytest.param({"hard": after(7), "third": after(9)}, rising, 4, 7, id="two leave late"),
+        pytest.param({"hard": after(4), "third": after(9)}, rising, 6, 9, id="one leaves early and one late"),
+        pytest.param({"hard": range(4, 12)}, peaking_at(2), 2, 2, id="a return brings back the better model"),
+        pytest.param({"hard": range(4, 10)}, rising, 2, 12, id="a return and further gains"),
+        pytest.param({"easy": range(1, 13, 2), "hard": range(2, 13, 2)}, rising, 2, 12, id="sites alternate"),
+        pytest.param({"hard": [1, 2, 3, 4, 5, 6, *after(7)]}, rising, 1, 12, id="a site visits for one round"),
+        pytest.param({}, silent("hard", range(4)), 1, 12, id="the scores of poor models are withheld"),
+        pytest.param({}, silent("hard", after(8)), 1, 8, id="the scores of the last models are withheld"),
+        pytest.param({}, silent("hard", after(2)), 1, 12, id="a site ceases to score early"),
+        pytest.param({}, silent("hard", after(-1)), 1, 12, id="a site never scores"),
+        pytest.param({"hard": [13]}, rising, 4, 12, id="it misses only the last validation"),
+        pytest.param({"hard": [4]}, peaking_at(4), 4, 4, id="it misses a round, and finds the model sound"),
+    ],
+)
+def test_the_final_model_is_chosen_on_equal_terms(away, score, every, final):
+    assert run(away, score, every=every).state.best.round == final
+
+
+def test_the_others_gain_does_not_outweigh_the_harm_to_a_site_that_missed_the_round():
+    def score(site, number):
+        return {"easy": 0.9, "hard": 0.1}[site] if number == 8 else rising(site, number)
+
+    assert run({"hard": [8]}, score, every=4).state.best.round == 12
+
+
+@pytest.mark.parametrize(
+    ("away", "fallback", "final"),
+    [
+        ({"hard": [12]}, None, 11),
+        ({"hard": after(9)}, None, 9),
+        ({"hard": after(2)}, None, 12),
+        ({"hard": after(4), "third": after(9)}, None, 9),
+        ({"easy": range(3, 13, 2), "hard": range(2, 13, 2)}, None, 12),
+        ({"hard": [8]}, 8, 7),
+        ({"hard": range(1, 10)}, 8, 12),
+    ],
+)
+def test_without_scores_the_final_model_lacks_the_fewest_sites(away, fallback, final):
+    assert run(away, lambda *_: None, every=4, fallback=fallback).state.best.round == final
+
+
+@pytest.mark.parametrize(
+    ("away", "score", "last"),
+    [
+        pytest.param({"hard": range(1, 4)}, rising, 12, id="a lower mean with a new site is no loss"),
+        pytest.param({"hard": range(6, 9)}, peaking_at(4), 11, id="models without a site do not count"),
+        pytest.param({"hard": after(1)}, peaking_at(5), 8, id="they count once it has lapsed"),
+    ],
+)
+def test_patience_counts_only_comparisons_on_equal_terms(away, score, last):
+    assert run(away, score, patience=2).state.last_round == last
+
+
+def test_the_final_model_names_its_sites():
+    job = run({"hard": after(2), "third": after(0)})
+    sites = ModelSites.read(instruction_for(job.state, "easy").finish.sites, job.plan)
+    assert sites == ModelSites(trained=("easy",), missing={"hard": 2, "third": 0}, scored=("easy",))
+    assert [job.sample("model_has_site", site=site) for site in job.plan.sites] == [1, 0, 0]
+
+
+def test_a_site_is_told_when_a_model_lacks_it():
+    told = []
+    run({"hard": [2]}, rounds=4, watch=lambda job: told.append(instruction_for(job.state, "hard").train.lacks_site))
+    assert told[:3] == [False, True, False]
+
+
+def test_a_revoked_site_does_not_hold_the_choice_back():
+    def revoke(job):
+        if job.state.latest.round == 9:
+            job.record(events.SiteDismissed, site="hard")
+
+    assert run({"hard": after(9)}, watch=revoke).state.best.round == 12
+
+
+def test_local_layers_are_asked_for_only_in_rounds_whose_values_the_sites_keep():
+    job = run({"hard": after(9)}, every=4, model=Model(network=Network(), local=("head.*",)))
+    assert job.state.best.round == 8
+
+
+@pytest.mark.parametrize(
+    ("away", "score", "shown"),
+    [
+        ({"hard": range(1, 4)}, rising, [None, None, None, 0.33, 0.34, 0.35]),
+        ({}, silent("hard", range(3)), [None, None, None, 0.33, 0.34, 0.35]),
+        ({"hard": [4]}, rising, [0.3, 0.31, 0.32, 0.32, 0.34, 0.35]),
+        ({"hard": after(1)}, rising, [0.3, 0.3, 0.3, 0.53, 0.54, 0.55]),
+    ],
+)
+def test_the_overall_metric_skips_a_validation_that_lacks_a_site(away, score, shown):
+    found = []
+    run(away, score, rounds=6, watch=lambda job: found.append(job.sample("metric", metric="dice")))
+    assert found == pytest.approx(shown)
+
+
+@given(st.sets(st.integers(1, 9)), st.sets(st.integers(1, 9)), st.integers(0, 8), st.integers(1, 4))
+def test_any_absences_end_with_a_trained_model_whose_file_was_always_kept(hard, third, peak, every):
+    kept = []
+
+    def watch(job):
+        kept.append({model.round for model in job.state.kept_models})
+
+    score = silent("easy", [0], peaking_at(peak))
+    job = run({"hard": hard, "third": third}, silent("hard", [0], score), rounds=8, every=every, watch=watch)
+    final = job.state.best.round
+    assert all(final in rounds for rounds in kept[max(final - 1, 0) :])
+    assert replay(job.plan, [events.from_json(events.to_json(event)) for event in job.history]) == job.state
+
+
+def test_secure_aggregation_gives_the_same_choice():
+    assert run({"hard": after(9)}, every=6, aggregation=FedAvg(secure=True)).state.best.round == 9
+
+
+async def test_a_restarted_aggregator_validates_and_delivers_the_last_model_with_all_sites(tmp_path, initial):
+    rounds = Rounds(count=5, quorum=1, deadline_s=100, grace_s=0)
+    evaluation = Evaluation(metric="dice", every=5)
+    bench = Bench(tmp_path, ManualClock(), sites=("north", "south"), rounds=rounds, evaluation=evaluation)
+    data = update(tmp_path)
+    async with bench.running(), AsyncExitStack() as stack:
+        north, south = [await stack.enter_async_context(SiteClient(bench, name)) for name in bench.plan.sites]
+        for site in (north, south):
+            await site.attend()
+        for number in range(1, 6):
+            if number == 4:
+                await south.stream.write(pb.SiteMessage(failure=pb.Refusal(reason="TrainingFailed")))
+                await bench.until(lambda state: state.failed_sites)
+            for site in (north, south) if number < 4 else (north,):
+                await site.submit(site.header(await site.receive("train"), data), data)
+            await bench.until(lambda state, number=number: state.latest.round == number)
+    async with bench.running(), SiteClient(bench) as north:
+        await north.attend()
+        model = (await north.receive("evaluate")).model
+        assert len(await north.fetch(model)) == model.nbytes
+        metrics = {"dice": pb.MeanMetric(sum=1, count=2)}
+        scores = pb.Evaluation(round=model.round, model_digest=model.digest, metrics=metrics)
+        await north.stream.write(pb.SiteMessage(evaluation=scores))
+        finish = await north.receive("finish")
+    assert (model.round, finish.model.round, list(finish.sites.trained)) == (3, 3, ["north", "south"])
+    history = History()
+    *_, last = (message for event in read_events(tmp_path / "journal.db") for message in history.add(event))
+    assert (last.site_round.round, last.site_round.evaluated_round) == (5, 3)
+
+
+JOURNAL_OF_THE_RELEASE = """
+import asyncio, json, sys
+from pathlib import Path
+from tests.unit.server.metrics.simulated_job import SimulatedJob
+from fedward_server.journal import Journal
+
+job = SimulatedJob(sites=("easy", "hard"), rounds=7).start()
+for number in range(6):
+    job.submit("easy", {"dice": (0.5 + number / 100, 1)})
+    if number > 2:
+        job.submit("hard", {"dice": (0.1 + number / 100, 1)})
+    job.close()
+
+async def write():
+    async with Journal(Path(sys.argv[1])) as journal:
+        await journal.open()
+        await journal.append(*job.history)
+
+asyncio.run(write())
+kept = sorted(model.round for model in job.state.kept_models)
+print(json.dumps([job.plan.canonical().decode(), job.state.best.round, job.state.best_score, kept]))
+"""
+
+
+def test_a_journal_of_release_0_10_keeps_its_choice_until_the_job_goes_on(tmp_path):
+    release = releases.VERSIONS["0.10.0"]
+    command = [sys.executable, "-c", JOURNAL_OF_THE_RELEASE, tmp_path / "journal.db"]
+    environment = releases.environment(release)
+    done = subprocess.run(command, cwd=releases.unpacked(release), env=environment, capture_output=True, check=True)
+    plan, best, score, kept = json.loads(done.stdout)
+
+    job = SimulatedJob()
+    job.plan, job.history = Plan.parse(plan.encode()), list(read_events(tmp_path / "journal.db"))
+    job.restart()
+    assert (job.state.best.round, job.state.best_score) == (best, score) == (2, 0.52)
+    assert sorted(model.round for model in job.state.kept_models) == kept
+    assert job.state.best_sites.missing == {"hard": 0}
+
+    for site in job.plan.sites:
+        job.submit(site, {"dice": (rising(site, 6), 1)})
+    job.close()
+    assert job.state.best.round == 6
