@@ -372,7 +372,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         status.skipped_cases = site.cases.skipped
         status.set_aside_cases = site.cases.set_aside
         status.traits.extend(site.cases.traits)
-    if verdict := state.label_verdicts.get(name):
+    if verdict := state.shown_verdict(name):
         status.label_check.CopyFrom(
             pb.LabelVerdict(
                 reason=verdict.code,

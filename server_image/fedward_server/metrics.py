@@ -181,8 +181,9 @@ def _model_samples(state: JobState) -> Iterator[Sample]:
 
 
 def _label_samples(state: JobState) -> Iterator[Sample]:
-    for name, verdict in state.label_verdicts.items():
-        yield "site_labels_doubtful", (name, verdict.code), verdict.code in SUSPECT
+    for name in state.plan.sites:
+        if verdict := state.shown_verdict(name):
+            yield "site_labels_doubtful", (name, verdict.code), verdict.code in SUSPECT
 
 
 def _update_samples(state: JobState) -> Iterator[Sample]:

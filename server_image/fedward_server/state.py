@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.label_check.evidence import Evidence, evidence_of_scores
-from fedward_protocol.label_check.verdicts import LabelJudgement, judge
+from fedward_protocol.label_check.verdicts import LabelJudgement, after_absence, judge
 from fedward_protocol.members import Members
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan, first_names
@@ -245,6 +245,17 @@ class JobState:
     def thresholds(self) -> dict[str, float]:
         """Each class's decision threshold for the best model: the plan's, or else the one chosen in validation."""
         return {**self.best_thresholds, **given_thresholds(self.plan.data)}
+
+    def shown_verdict(self, site: str) -> LabelJudgement | None:
+        """Return the verdict on a site's labels. Once the final model is chosen, it allows for the site's absence."""
+        verdict = self.label_verdicts.get(site)
+        final, last = self.selection.chosen, self.selection.latest
+        is_chosen = self.tested is not None or self.is_over
+        if not (verdict and is_chosen and final and last):
+            return verdict
+        if not (final.was_absent(site) or last.was_absent(site)):
+            return verdict
+        return after_absence(verdict, self.label_evidence[site], self.plan, is_fitted=not final.was_absent(site))
 
     @property
     def dismissed_sites(self) -> frozenset[str]:
