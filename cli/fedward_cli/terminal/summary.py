@@ -142,7 +142,9 @@ def _checkpoint(result: Result) -> Iterator[str]:
         metric = f"{wording.curve_cases(result)} {wording.title(result.metric)}"
         chosen = f"round {result.model.round} of {result.rounds_done}"
         if result.metric in result.metrics or any(result.metric in site.metrics for site in result.sites):
-            yield f"Best checkpoint: {chosen}, by {metric}."
+            has_absences = any(site.rounds < result.rounds_done for site in result.sites if not site.is_external)
+            by_sites = " and by the sites that were present" if has_absences and result.model.sites else ""
+            yield f"Best checkpoint: {chosen}, by {metric}{by_sites}."
         else:
             # A linear head that nobody has validated ends with its middle penalty.
             yield f"Final model: {chosen}."

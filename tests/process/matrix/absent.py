@@ -183,7 +183,7 @@ def does_not_blame_the_labels(job, _):
 
 
 def refuses_the_hospital_as_external(job, _):
-    with pytest.raises(InputError, match=ABSENT):
+    with pytest.raises(InputError, match=f"trained on patients of {ABSENT}"):
         evaluation_request(job.folder.out, [f"{ABSENT}={job.data[ABSENT]}"]).job()
 
 

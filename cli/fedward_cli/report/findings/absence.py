@@ -47,17 +47,24 @@ def _unfitted(result: Result) -> Iterator[Finding]:
     elif result.model:
         latest = max(last_rounds.values())
         sentences.append(f"It is of round {result.model.round}, and has no update from {whom} after round {latest}.")
-    scores = scores_of(result)
-    for split in ("validation", "test"):
-        scored = {score.site for score in scores if score.split == split}
-        if scored and (unscored := [site for site in last_rounds if site not in scored]):
-            sentences.append(f"The {split} scores leave out {listed(unscored)}.")
+    sentences += _gaps_in_scores(result)
     remedies = [_CHECK_THERE]
     if untested := next((each for each in result.problems if _is_missing_test(each, result)), None):
-        remedies.append(f"No test result arrived; {untested.remedy}.")
+        remedies.append(f"Its test is missing: {untested.remedy}.")
     yield Finding(
         code=MODEL_NOT_FITTED, sites=tuple(last_rounds), message=" ".join(sentences), remedy=" ".join(remedies)
     )
+
+
+def _gaps_in_scores(result: Result) -> Iterator[str]:
+    """Yield sentences on the splits whose scores leave out sites that the final model lacks."""
+    scores = scores_of(result)
+    splits: dict[str, list[str]] = {}
+    for split in ("validation", "test"):
+        scored = {score.site for score in scores if score.split == split}
+        if scored and (unscored := [site for site in result.unfitted_sites if site not in scored]):
+            splits.setdefault(listed(unscored), []).append(split)
+    yield from (f"The {' and '.join(names)} scores leave out {sites}." for sites, names in splits.items())
 
 
 def _missed_rounds(result: Result) -> Iterator[Finding]:
