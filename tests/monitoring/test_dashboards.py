@@ -72,6 +72,12 @@ def test_a_site_whose_updates_are_refused_is_named(history, moment):
     assert history.open("job", moment, **BRAIN)["Unusual updates"] == {"south UpdateRefused": 2}
 
 
+@pytest.mark.parametrize("moment", ["training", "long ended"])
+def test_the_best_model_lacks_the_site_whose_updates_were_refused(history, moment):
+    shown = {row["Site"]: row["In best model"] for row in history.open("job", moment, **BRAIN)["Sites"]}
+    assert shown == {"east": "yes", "north": "yes", "south": "no"}
+
+
 def test_a_queued_job_shows_its_place_and_no_score(history):
     job = history.open("job", "queued", **BRAIN)
     assert (job["State"], job["Queue"], job["Round"]) == (["WaitingForTurn"], 2, {"current": 0, "total": 3})

@@ -1,4 +1,4 @@
-"""Jobs from which one hospital is absent, and what each command then says. The aggregator's rules run; nobody trains."""
+"""Jobs from which one hospital is absent, and what each command then says. The aggregator decides; nobody trains."""
 
 import json
 from dataclasses import dataclass
