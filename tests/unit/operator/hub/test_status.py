@@ -161,6 +161,14 @@ def test_a_job_that_ended_early_shows_its_last_round_and_the_reason():
         assert (later.status["progress"], conditions["Completed"]) == ("3/5", early)
 
 
+def test_the_status_names_the_sites_of_the_model_and_those_that_it_lacks():
+    ended = progress("Completed", 5)
+    ended.best.CopyFrom(pb.ModelRef(round=4, digest=bytes([4]) * 32))
+    ended.best_sites.CopyFrom(pb.ModelSites(trained=["north"], missing={"south": 1}))
+    model = SimulatedJob().started().after(10, **RUNNING | {"progress": ended}).status["model"]
+    assert (model["sites"], model["missingSites"]) == (["north"], ["south"])
+
+
 def test_the_best_model_takes_precedence_over_the_latest_and_stays_in_the_status():
     ended = progress("Completed", 5)
     ended.latest.CopyFrom(pb.ModelRef(round=5, digest=bytes([5]) * 32))
