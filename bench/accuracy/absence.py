@@ -21,6 +21,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
+from itertools import product
 from pathlib import Path
 from statistics import fmean, stdev
 from typing import Any
@@ -118,12 +119,15 @@ def losses(kind: type[Study], source: Path, folder: Path, seed: int, draws: int)
         study = kind(plan, sites, folder, Path(scratch))
         count = plan.rounds.count
         end = count + 2  # round count + 1 stands for the last validation
-        for site in sites:
-            others = [other for other in sites if other != site]
-            yield JOINS, study.loss({site: range(1, count // 3 + 1)}, [site])
-            yield LEAVES, study.loss({site: range(3 * count // 4 + 1, end)}, [site])
-            yield MISSES_LAST, study.loss({site: [count]}, [site])
-            yield LEAVES_EARLY, study.loss({site: range(count // 5 + 1, end)}, others)
+        missed = {
+            MISSES_LAST: [count],
+            LEAVES: range(3 * count // 4 + 1, end),
+            JOINS: range(1, count // 3 + 1),
+            LEAVES_EARLY: range(count // 5 + 1, end),
+        }
+        for (case, rounds), site in product(missed.items(), sites):
+            tested = [other for other in sites if other != site] if case is LEAVES_EARLY else [site]
+            yield case, study.loss({site: rounds}, tested)
 
         many = dealt(sites, MANY)
         study = kind(plan.model_copy(update={"sites": tuple(many)}), many, folder, Path(scratch))
