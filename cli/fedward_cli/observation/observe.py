@@ -127,13 +127,14 @@ class History:
     def __init__(self, out: Path) -> None:
         self._metrics, self._rounds = out / METRICS, out / ROUNDS
         self.records = list(read_rounds(out))
-        self._written = {(each.round, each.site, each.evaluated_round) for each in self.records}
+        # The last validation can be of the model that a site received in the last round, so the kind is in the key.
+        self._written = {(each.round, each.site, each.evaluated_round, each.has_update) for each in self.records}
         rounds = read_closed(out)
         self._rounds_written = {each.round for each in rounds}
         # Removes a last line that a crash cut off.
         self._metrics.write_text("".join(map(_line, self.records)), encoding="utf-8")
         self._rounds.write_text("".join(map(_line, rounds)), encoding="utf-8")
-        self._pending: dict[tuple[int, str, int], pb.SiteRound] = {}
+        self._pending: dict[tuple[int, str, int, bool], pb.SiteRound] = {}
         self.closed: dict[int, pb.RoundClosed] = {}
         self.status = pb.JobStatus()
         self.tests: dict[tuple[str, bytes], pb.Evaluation] = {}
@@ -164,7 +165,7 @@ class History:
                     self.status = observation.status
             case "site_round":
                 part = observation.site_round
-                self._pending[part.round, part.site, part.evaluated_round] = part
+                self._pending[part.round, part.site, part.evaluated_round, _has_update(part)] = part
                 if WITHHELD in part.report.metrics:
                     self.withheld.add(part.site)
                 if content := part.report.summaries.SerializeToString():
@@ -206,7 +207,8 @@ class History:
         A record with an update is complete once its round has closed, because only then is the site's waiting time
         known.
         """
-        pending = sorted(self._pending.items())
+        # An update precedes the last validation of the same model.
+        pending = sorted(self._pending.items(), key=lambda item: (*item[0][:3], not _has_update(item[1])))
         ready = [key for key, part in pending if part.round in self.closed or not _has_update(part)]
         models = {self._pending[key].evaluated_round for key in ready if key not in self._written}
         of_all_sites = {model: _pooled_fields(list(self.summaries(model).values())) for model in models}

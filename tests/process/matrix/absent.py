@@ -31,6 +31,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Connections
 from fedward_server.messages import History, instruction_for, job_status
+from fedward_server.state import Phase
 
 ABSENT = "south"
 CASES = {"east": 100, "north": 200, ABSENT: 400}
@@ -43,14 +44,15 @@ class Absence:
 
     rounds: range
     is_fitted: bool
-    returns_for_test: bool = False
+    returns_at_the_end: bool = False
 
 
 ABSENCES = {
     "never comes": Absence(range(0), is_fitted=False),
     "leaves early": Absence(range(1, 4), is_fitted=False),
-    "leaves early, but tests": Absence(range(1, 4), is_fitted=False, returns_for_test=True),
-    "leaves late": Absence(range(1, 11), is_fitted=True, returns_for_test=True),
+    "leaves early, but tests": Absence(range(1, 4), is_fitted=False, returns_at_the_end=True),
+    "leaves late": Absence(range(1, 11), is_fitted=True),
+    "misses the last round": Absence(range(1, ROUNDS), is_fitted=True, returns_at_the_end=True),
 }
 
 
@@ -75,7 +77,7 @@ def finished_job(out, absence):
     folder = recorded_run(out / "run", data, data={"test_fraction": 0.2})
     plan = folder.read_plan()
     rounds = plan.rounds.model_copy(update={"count": ROUNDS, "quorum": 2})
-    evaluation = plan.evaluation.model_copy(update={"metric": "dice"})
+    evaluation = plan.evaluation.model_copy(update={"metric": "dice", "every": 3})
     plan = plan.model_copy(update={"rounds": rounds, "evaluation": evaluation})
     write_file(folder.plan, plan.canonical())
     job = Job(absence, folder, data, _simulate(plan, absence))
@@ -93,8 +95,8 @@ def finished_job(out, absence):
 def _simulate(plan, absence):
     run = Run(plan)
     for _ in range(3 * ROUNDS):
-        is_testing = run.state.tested is not None
-        is_present = absence.returns_for_test if is_testing else max(1, run.state.round) in absence.rounds
+        is_training = run.state.phase is not Phase.EVALUATING
+        is_present = max(1, run.state.round) in absence.rounds if is_training else absence.returns_at_the_end
         run.away = {} if is_present else {ABSENT: 0.0}
         for site in CASES.keys() - run.away.keys():
             _answer(run, site)
@@ -115,7 +117,8 @@ def _answer(run, site):
         # The absent hospital misses the later check, which would have cleared it.
         is_early = site == ABSENT or model.round < ROUNDS // 2
         checked = Evidence(is_complete=not is_early, agreement=Estimate(0.2 if site == ABSENT else 0.8, 0.02))
-        update = update_arrived(site, metrics, at=run.now, round=state.round, samples=CASES[site])
+        scores = metrics if told.train.evaluate else {}
+        update = update_arrived(site, scores, at=run.now, round=state.round, samples=CASES[site])
         summaries = pb.Summaries(label_check=checked.message()).SerializeToString()
         report = update.report.model_copy(update={"summaries": summaries})
         run.record(update.model_copy(update={"report": report}))
@@ -146,7 +149,14 @@ def warns_once_everywhere(job, _):
 def counts_the_models_cases_in_the_summary(job, _):
     text = "\n".join(scores(read_result(job.folder.out), job.folder.out))
     assert "200 cases" in text
-    assert ("400 cases" in text) == job.absence.is_fitted
+    is_listed = job.absence.is_fitted and job.absence.returns_at_the_end
+    assert ("400 cases" in text) == is_listed
+
+
+def keeps_every_validation_of_the_model(job, _):
+    result = read_result(job.folder.out)
+    validated = {score.site for score in result.scores if score.split == "validation"} - {""}
+    assert validated == set(job.simulated.state.best_sites.scored) >= {"east", "north"}
 
 
 def counts_the_models_cases_in_the_report(job, _):

@@ -157,6 +157,7 @@ WITHOUT_COLUMN = {
 ABSENT_HOSPITAL = {
     "run": [
         absent.warns_once_everywhere,
+        absent.keeps_every_validation_of_the_model,
         absent.counts_the_models_cases_in_the_summary,
         absent.names_it_in_a_later_card,
     ],
