@@ -51,7 +51,7 @@ from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
-from fedward_protocol.label_check.verdicts import not_reported
+from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
@@ -269,7 +269,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         skipped_cases=status.skipped_cases,
         set_aside_cases=status.set_aside_cases,
         traits=tuple(status.traits),
-        label_check=_label_check(status.label_check, plan, ending),
+        label_check=_label_check(status.label_check, plan, ending, name not in history.status.best_sites.missing),
         rounds=sum(name in closed.sites for closed in history.closed.values()) - refused,
         metrics=measured[-1] if measured else {},
         nbytes_up=sum(record.nbytes_up for record in records),
@@ -285,7 +285,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
     )
 
 
-def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> LabelVerdict | None:
+def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending, is_fitted: bool) -> LabelVerdict | None:
     if reported.reason:
         return LabelVerdict(
             reason=reported.reason,
@@ -295,7 +295,7 @@ def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> Label
             is_compared=reported.is_compared,
         )
     if ending.state == "Completed" and plan.model.is_built_in and not plan.only_tests:
-        verdict = not_reported(plan)
+        verdict = not_reported(plan) if is_fitted else NOT_JUDGED
         return LabelVerdict(
             reason=verdict.code, detail=verdict.message, statement=verdict.statement, remedy=verdict.remedy
         )

@@ -86,6 +86,9 @@ class LabelJudgement:
         return f"{self.statement} {self.remedy}".rstrip()
 
 
+NOT_JUDGED = LabelJudgement(NOT_REPORTED, "The labels were not judged, because the model is not fitted to this site.")
+
+
 def judge(
     evidence: Mapping[str, Evidence],
     plan: Plan,
@@ -142,7 +145,7 @@ def after_absence(verdict: LabelJudgement, checked: Evidence, plan: Plan, *, is_
         is_fitted: Whether the final model has the site.
     """
     if not is_fitted and may_come_from_poor_fit(verdict.code):
-        return LabelJudgement(NOT_REPORTED, "The labels were not judged, because the model is not fitted to this site.")
+        return NOT_JUDGED
     is_early = not (checked.is_complete or plan.evaluation.label_check_cases)
     if is_early and verdict.code in (UNEXPLAINED, MODEL_POOR):
         # An early model is often poor at one site, and the later check then withdraws the warning.

@@ -72,7 +72,7 @@ class LabelCheck:
         if before is not None and (before.evidence.is_complete or not is_complete):
             return
         if task.was_absent:
-            _log.info("the labels are not checked yet, because this site missed round %d", model_round)
+            _log.warning("the labels are not checked yet, because this site missed round %d", model_round)
             return
         self._attempts[is_complete] += 1
         if self._attempts[is_complete] > _MOST_ATTEMPTS:
