@@ -233,6 +233,21 @@ def test_a_job_continues_without_a_site_whose_program_fails(tmp_path):
     assert ("north", "TrainingFailed") in {(problem.site, problem.reason) for problem in result.problems}
 
 
+def test_the_last_validation_takes_the_last_model_that_has_every_site(tmp_path):
+    work = (
+        "1 / (federation.site != 'north' or task.round != 3); done = float(model['w'].flat[0]); model['w'] += 1\n"
+        "    task.submit(model, samples=3, metrics={'dice': done / 10})\n"
+        "    continue"
+    )
+    program = tmp_path / "train.py"
+    program.write_text(SMALL.format(work=work))
+    settings = ("rounds.quorum=2", "rounds.grace=0s", "evaluation.metric=dice", "evaluation.every=3")
+    result = federate(tmp_path, overrides=settings, program=program)
+    assert (result.rounds_done, result.model.round) == (3, 2)
+    assert result.score == pytest.approx(read_tensors(tmp_path / "out/model.safetensors")["w"].flat[0] / 10)
+    assert (result.model.sites.missing, result.model.sites.scored) == ({}, ("east", "south"))
+
+
 def test_a_site_that_lost_its_local_tensors_leaves_the_job(tmp_path):
     work = (
         "model['w'] += 1; task.submit(model, samples=3, metrics={'dice': 0.5})\n"

@@ -127,13 +127,13 @@ class History:
     def __init__(self, out: Path) -> None:
         self._metrics, self._rounds = out / METRICS, out / ROUNDS
         self.records = list(read_rounds(out))
-        self._written = {(each.round, each.site, each.evaluated_round) for each in self.records}
+        self._written = {(each.round, each.site, each.evaluated_round, not each.has_update) for each in self.records}
         rounds = read_closed(out)
         self._rounds_written = {each.round for each in rounds}
         # Removes a last line that a crash cut off.
         self._metrics.write_text("".join(map(_line, self.records)), encoding="utf-8")
         self._rounds.write_text("".join(map(_line, rounds)), encoding="utf-8")
-        self._pending: dict[tuple[int, str, int], pb.SiteRound] = {}
+        self._pending: dict[tuple[int, str, int, bool], pb.SiteRound] = {}
         self.closed: dict[int, pb.RoundClosed] = {}
         self.status = pb.JobStatus()
         self.tests: dict[tuple[str, bytes], pb.Evaluation] = {}
@@ -164,7 +164,8 @@ class History:
                     self.status = observation.status
             case "site_round":
                 part = observation.site_round
-                self._pending[part.round, part.site, part.evaluated_round] = part
+                # The last validation can be of the model that the last round's updates started from.
+                self._pending[part.round, part.site, part.evaluated_round, not _has_update(part)] = part
                 if WITHHELD in part.report.metrics:
                     self.withheld.add(part.site)
                 if content := part.report.summaries.SerializeToString():
