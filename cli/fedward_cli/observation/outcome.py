@@ -20,7 +20,14 @@ from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.folders.stripping import strip_weights
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.observation import losses, unchanged
-from fedward_cli.observation.evaluations import departures, evaluations_of, gaps, gaps_of_samples
+from fedward_cli.observation.evaluations import (
+    departures,
+    evaluations_of,
+    gaps,
+    gaps_of_samples,
+    missing_test,
+    untested_sites,
+)
 from fedward_cli.observation.observe import History
 from fedward_cli.records import (
     METRICS,
@@ -34,6 +41,7 @@ from fedward_cli.records import (
     SiteResult,
 )
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
+from fedward_cli.records.findings import NOT_EVALUATED
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.rounds import pooled_aucs
@@ -43,7 +51,8 @@ from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
-from fedward_protocol.label_check.verdicts import not_reported
+from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
+from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.privacy import shared_noise
@@ -57,7 +66,6 @@ from fedward_protocol.tied_tensors import count_parameters
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
-NOT_EVALUATED = "NotEvaluated"
 WRONG_DIRECTION = "WrongDirection"
 _UNSCORED = Advice(
     "no held-out patient was scored, so the model's performance is unknown",
@@ -129,7 +137,10 @@ def result_of(
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
         unmeasured.append(Problem.of(NOT_EVALUATED, _UNSCORED))
     if ending.state == "Completed" and evaluations:
-        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions)]
+        unfitted = status.best_sites.missing
+        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions, unfitted)]
+        untested = [site for site in untested_sites(plan, evaluations) if site in unfitted]
+        unmeasured += [Problem.of(NOT_EVALUATED, missing_test(plan, [site]), site=site) for site in untested]
         unmeasured += [Problem.of(NOT_EVALUATED, text) for text in missing_subgroups(plan, subgroups)]
     forecasts = set(unscored_warning(plan))  # by now it is known whether there is a score
     return Result(
@@ -169,7 +180,11 @@ def result_of(
         metric=plan.evaluation.metric,
         direction=plan.evaluation.direction,
         model=ModelRecord(
-            round=model.round, digest=model.digest.hex(), nbytes=model.nbytes, parameters=ending.parameters
+            round=model.round,
+            digest=model.digest.hex(),
+            nbytes=model.nbytes,
+            parameters=ending.parameters,
+            sites=ModelSites.read(status.best_sites, plan) if status.HasField("best_sites") else None,
         )
         if model
         else None,
@@ -254,7 +269,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         skipped_cases=status.skipped_cases,
         set_aside_cases=status.set_aside_cases,
         traits=tuple(status.traits),
-        label_check=_label_check(status.label_check, plan, ending),
+        label_check=_label_check(status.label_check, plan, ending, name not in history.status.best_sites.missing),
         rounds=sum(name in closed.sites for closed in history.closed.values()) - refused,
         metrics=measured[-1] if measured else {},
         nbytes_up=sum(record.nbytes_up for record in records),
@@ -270,7 +285,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
     )
 
 
-def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> LabelVerdict | None:
+def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending, is_fitted: bool) -> LabelVerdict | None:
     if reported.reason:
         return LabelVerdict(
             reason=reported.reason,
@@ -280,7 +295,7 @@ def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> Label
             is_compared=reported.is_compared,
         )
     if ending.state == "Completed" and plan.model.is_built_in and not plan.only_tests:
-        verdict = not_reported(plan)
+        verdict = not_reported(plan) if is_fitted else NOT_JUDGED
         return LabelVerdict(
             reason=verdict.code, detail=verdict.message, statement=verdict.statement, remedy=verdict.remedy
         )
@@ -316,7 +331,8 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
         write_files(folder.out / "program", plan.model.script.paths())
     elif commands := commands_of(plan):
         commands.write_bundle(folder, plan, status.thresholds)
-        trained_on = [path for site, path in data_folders_of(folder).items() if not plan.is_external(site)]
+        fitted = [site for site in plan.training_sites if site not in status.best_sites.missing]
+        trained_on = [path for site, path in data_folders_of(folder).items() if site in fitted]
         write_grid_channel(folder.bundle, plan, trained_on)
     else:
         write_monai_bundle(folder, plan)

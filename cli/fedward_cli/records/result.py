@@ -23,6 +23,7 @@ from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, Mistaken
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Ancestor
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
@@ -140,6 +141,8 @@ class ModelRecord(Record):
 
     It differs for a linear head, which is delivered without its solver's state and exact statistics.
     """
+    sites: ModelSites | None = Field(None, exclude_if=lambda value: value is None)
+    """The sites that made and scored the model; None if a release before 0.11 ran the job."""
 
 
 class Network(Record):
@@ -381,6 +384,17 @@ class Result(Record):
     def only_tests(self) -> bool:
         """Whether all sites were external, as in `fedward evaluate`."""
         return bool(self.sites) and all(site.is_external for site in self.sites)
+
+    @property
+    def unfitted_sites(self) -> dict[str, int]:
+        """The training sites that the final model lacks, each with the last earlier round that it trained in, or 0.
+
+        The model is not fitted to them. But it has seen the patients of those that trained in an earlier round.
+        """
+        if self.model and self.model.round and self.model.sites:
+            return self.model.sites.missing
+        # Without a record of the model's sites, only those that never trained are known.
+        return {site.name: 0 for site in self.sites if self.rounds_done and not (site.rounds or site.is_external)}
 
     @property
     def is_built_in(self) -> bool:

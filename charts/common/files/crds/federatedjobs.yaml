@@ -1502,7 +1502,7 @@ spec:
                 minimum: 1
               metrics:
                 type: object
-                description: Over the validation cases of all sites, of the last evaluated model. With evaluation.sampleFraction,
+                description: Over the validation cases of all sites, of the last model that they all evaluated. With evaluation.sampleFraction,
                   all scores are of samples until the final model is validated
                 maxProperties: 1088
                 additionalProperties:
@@ -1531,13 +1531,27 @@ spec:
                     pattern: ^[0-9a-f]{64}$
                   score:
                     type: number
-                    description: Its evaluation.metric over the validation cases of all sites
+                    description: Its evaluation.metric over the sites that validated it
                   thresholds:
                     type: object
                     description: 'Of a classifier: the probability from which each class is predicted'
                     maxProperties: 256
                     additionalProperties:
                       type: number
+                  sites:
+                    type: array
+                    description: Sites whose updates were in the round that produced it
+                    maxItems: 256
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                  missingSites:
+                    type: array
+                    description: Other training sites of the job, to which it is not fitted
+                    maxItems: 256
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
               choices:
                 type: array
                 description: What model.auto chose, and why
