@@ -103,9 +103,7 @@ def _table(labels: Path | None, targets: Sequence[str], out: Path | None) -> Hos
     if labels.suffix.lower() in (".xls", ".ods"):
         raise InputError(f"--labels {labels}: a spreadsheet's own format is not read; save the sheet as CSV")
     wanted = wanted_targets(targets)
-    if any(wanted.values()):
-        raise InputError("--target: an import takes every class, so give only the column")
-    return read_hospital_table(labels, list(wanted))
+    return read_hospital_table(labels, list(wanted), {target: classes for target, classes in wanted.items() if classes})
 
 
 def _sources(origin: Origin, state: Path, report: ImportReport, progress: Progress) -> Iterable[Source]:

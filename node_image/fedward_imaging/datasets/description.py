@@ -22,6 +22,7 @@ from fedward_imaging.datasets.description_fields import (
     Expression,
     FieldError,
     Flag,
+    FlagsByColumn,
     LabelNames,
     LabelValues,
     Level,
@@ -88,6 +89,7 @@ class Description:
         skips_slices: a slice without any label was not drawn.
         grid_channel: the channel onto whose grid the other files of a case are resampled.
         split_from: the paths of the only files whose split is followed, or "folders" or "none".
+        selecting_columns: whether a column selects among a patient's scans, by its name as `class_name` spells it.
     """
 
     folder: Path
@@ -121,6 +123,7 @@ class Description:
     skips_slices: Annotated[bool, switch("undrawn", "background"), Field(alias="emptySlices")] = False
     grid_channel: Annotated[Channel, Field(alias="resampleTo")] = ""
     split_from: Annotated[Names, Field(alias="splitFrom")] = ()
+    selecting_columns: Annotated[FlagsByColumn, Field(alias="selectingColumns")] = field(default_factory=dict)
 
     @property
     def lists_cases(self) -> bool:

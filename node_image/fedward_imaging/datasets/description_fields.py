@@ -241,6 +241,9 @@ Names = Annotated[tuple[Annotated[str, PlainValidator(_name)], ...], BeforeValid
 NamesByLabel = Annotated[dict[str, Names], BeforeValidator(_by_label)]
 LabelNames = Annotated[tuple[StrictStr, ...], _expecting("a list of label names")]
 Flag = Annotated[StrictBool, _expecting("true or false")]
+FlagsByColumn = Annotated[
+    dict[Annotated[_Text, AfterValidator(class_name)], StrictBool], _expecting('{"COLUMN": true} or {"COLUMN": false}')
+]
 Column = Annotated[_Text, _expecting("the name of a column")]
 Channel = Annotated[_Text, AfterValidator(plain_channel), _expecting('the name of a channel, such as "t2w"')]
 Channels = Annotated[dict[int, str], PlainValidator(_channels)]

@@ -4,17 +4,30 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from itertools import takewhile
 from operator import attrgetter
 from pathlib import Path
 
+from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS, class_columns, with_class_columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, split_in
+from fedward_imaging.datasets.tables.row_selection import (
+    NamedRow,
+    RowSelection,
+    UnclearSelectionError,
+    differing_columns,
+    quoted,
+    select_scans,
+)
+from fedward_imaging.datasets.tables.scan_facts import ScanFacts
 from fedward_imaging.datasets.tables.table import Row, Table
+from fedward_imaging.dicom.series import Series
 from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import CASE_NAME
-from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.identifiers import caseless, loose
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
@@ -36,6 +49,9 @@ class Subject:
 
     Attributes:
         patient: the patient's pseudonym.
+        date: the study's date.
+        source: the path of the case's first DICOM file.
+        header: the result of `header_values`; empty if a release up to 0.10 last saw the case's files.
     """
 
     case: str
@@ -43,6 +59,22 @@ class Subject:
     patient_id: str
     accession: str
     study_uid: str
+    date: str = ""
+    source: str = ""
+    header: Mapping[str, str] = field(default_factory=dict)
+
+
+def header_values(series: Series) -> dict[str, str]:
+    """Return the DICOM values by which a column of a table can select a series among those of its patient."""
+    info = series.info
+    return {
+        "side": info.laterality,
+        "view": info.view,
+        "description": info.description,
+        "seriesNumber": info.series_number,
+        "series": info.series_uid,
+        "image": series.headers[0].sop_uid if len(series.headers) == 1 else "",
+    }
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,24 +85,89 @@ class _Entry:
     patient_id: str
     accession: str
     cells: Cells
+    row: Row
+
+
+@dataclass(frozen=True, slots=True)
+class Joined:
+    """The result of matching a hospital's table to the imported cases.
+
+    Attributes:
+        cells: the values by column of each case that a row describes.
+        unselected: for each case that no row describes although its patient or study has rows, those rows' values.
+    """
+
+    cells: dict[str, Cells]
+    unselected: dict[str, list[Cells]]
 
 
 @dataclass(frozen=True, slots=True)
 class HospitalTable:
-    """A hospital's table of classes by patient ID or accession number, reduced to the columns that are imported."""
+    """A hospital's table of classes by patient ID or accession number.
+
+    Attributes:
+        entries: the rows, with the cells that are imported.
+        table: the whole table, whose other columns may select among a patient's scans.
+        keys: the positions of the columns of patients, accession numbers and the split.
+    """
 
     path: Path
     targets: tuple[str, ...]
     entries: tuple[_Entry, ...]
+    table: Table | None = None
+    keys: tuple[int | None, ...] = ()
 
     def join(self, subjects: Sequence[Subject], report: ImportReport) -> dict[str, Cells]:
-        """Match the table's rows to the imported cases, and return each matched case's values by column.
+        """Match the table's rows to the imported cases, and return each matched case's values by column."""
+        return self.match(subjects, report).cells
 
-        Rows that match no case, match several patients, or contradict each other are added to `report`.
+    def match(self, subjects: Sequence[Subject], report: ImportReport) -> Joined:
+        """Give each imported case the values of the rows that describe it.
+
+        Rows that match no case, match several patients, or contradict each other are added to `report`, and so are the
+        columns that select among a patient's scans.
         """
+        named = self._find_cases(subjects, report)
+        if not named:
+            report.problems.add(str(self.path), "no row names an imported study; compare its IDs with mapping.csv")
+            return Joined({}, {})
+        try:
+            selection = self._select(named, subjects, report)
+        except UnclearSelectionError as unclear:
+            advice = f"{unclear.remedy}, or remove the column if it selects no scans"
+            report.problems.add(str(self.path), f"{unclear.site_cause}; {advice}")
+            return Joined({}, {})
+        entries = {entry.row.line: entry for entry in self.entries}
+        without_row = selection.unselected
+        rows: dict[int, list[_Entry]] = defaultdict(list)
+        unselected: dict[str, list[Cells]] = defaultdict(list)
+        for row, _, scans in named:
+            entry = entries[row.line]
+            selected = selection.scans[row.line]
+            for scan in selected:
+                rows[scan].append(self._for_side(entry, scan, selection))
+            for scan in scans & without_row:
+                unselected[subjects[scan].case].append(entry.cells)
+            if not entry.accession and len({subjects[scan].study_uid for scan in selected}) > 1:
+                message = "a row labels all studies of its patient; to label one, add a column accession_number"
+                report.notes.add(entry.place, message)
+        return Joined({subjects[scan].case: self._agreed(own, report) for scan, own in rows.items()}, unselected)
+
+    @property
+    def _whole(self) -> Table:
+        assert self.table is not None
+        return self.table
+
+    @property
+    def _target_columns(self) -> dict[str, int]:
+        return {target: columns.target_column(self._whole, target) for target in self.targets}
+
+    def _find_cases(self, subjects: Sequence[Subject], report: ImportReport) -> list[NamedRow]:
+        """Return the rows that name one imported patient, each with the positions of their or their study's cases."""
         by_accession = _Lookup(subjects, self.entries, attrgetter("accession"))
         by_patient = _Lookup(subjects, self.entries, attrgetter("patient_id"))
-        rows: dict[str, list[_Entry]] = defaultdict(list)
+        positions = {id(subject): position for position, subject in enumerate(subjects)}
+        named = []
         for entry in self.entries:
             found = by_accession.find(entry.accession) if entry.accession else by_patient.find(entry.patient_id)
             if not found:
@@ -83,14 +180,95 @@ class HospitalTable:
             elif len({each.patient for each in found}) > 1:
                 report.problems.add(entry.place, "a row fits several patients; give both ID and accession number")
             else:
-                for each in found:
-                    rows[each.case].append(entry)
-                if not entry.accession and len({each.study_uid for each in found}) > 1:
-                    message = "a row labels all studies of its patient; to label one, add a column accession_number"
-                    report.notes.add(entry.place, message)
-        if not rows:
-            report.problems.add(str(self.path), "no row names an imported study; compare its IDs with mapping.csv")
-        return {case: _agreed(entries, report) for case, entries in rows.items()}
+                key = f"{found[0].patient_id}/{entry.accession}"
+                named.append(NamedRow(entry.row, key, frozenset(positions[id(each)] for each in found)))
+        return named
+
+    def _select(self, named: Sequence[NamedRow], subjects: Sequence[Subject], report: ImportReport) -> RowSelection:
+        """Narrow each row to the cases that it describes, and report which columns did so, or could not."""
+        table = self._whole
+        targets = list(self._target_columns.values())
+        selection = select_scans(table, named, _facts(subjects).__getitem__, self.keys, targets, Description(Path()))
+        selecting = quoted((table.columns[column] for column in selection.columns), "and")
+        for column, aspect in selection.columns.items():
+            message = f'the column "{table.columns[column]}" selects by {aspect} which scans a row labels'
+            report.notes.add(str(self.path), f"{message}; remove it if a row describes all scans of its patient")
+        for line in (line for line, scans in selection.scans.items() if not scans):
+            message = f"a row labels nothing, because no imported scan of its patient fits its {selecting}"
+            report.notes.add(f"{self.path} line {line}", message)
+        for scan in selection.unselected:
+            report.notes.add(subjects[scan].case, f"no row labels a scan, because none fits it in {selecting}")
+        for column, lines in selection.doubts.items():
+            name = table.columns[column]
+            for line in lines:
+                if all(subjects[scan].header for scan in selection.scans[line]):
+                    message = (
+                        f'a row labels all scans of its patient or study, because its "{name}" is blank, or the DICOM '
+                        f"files do not show it; if that is wrong, correct the table, or the classes in {TABLE}"
+                    )
+                    report.notes.add(f"{self.path} line {line}", message)
+                else:
+                    message = f'an earlier release kept no "{name}" of a row\'s scans; add their files to the source'
+                    report.problems.add(f"{self.path} line {line}", message)
+                    selection.scans[line] = frozenset()
+        return selection
+
+    def _for_side(self, entry: _Entry, scan: int, selection: RowSelection) -> _Entry:
+        """Return a row without its classes for the other side, such as cancer_left for a right breast."""
+        others = [self._whole.columns[column] for column, scans in selection.other_side.items() if scan in scans]
+        return replace(entry, cells=_with_cells(entry.cells, dict.fromkeys(others, ""))) if others else entry
+
+    def _agreed(self, entries: Sequence[_Entry], report: ImportReport) -> Cells:
+        """Merge the table rows that belong to one case into one value for each column.
+
+        If the rows contradict each other in any column, report that, and return empty values for all columns.
+        """
+        cells: Cells = {}
+        for entry in entries:
+            for column, value in entry.cells.items():
+                if value and cells.get(column) and class_name(value) != class_name(cells[column]):
+                    message = f"rows give one study different values for {column}{self._advice(entries)}"
+                    for each in entries:
+                        report.problems.add(each.place, message)
+                    return dict.fromkeys(entry.cells, "")
+                cells[column] = cells.get(column) or value
+        return cells
+
+    def _advice(self, entries: Sequence[_Entry]) -> str:
+        """Return the end of the message about contradictory rows."""
+        rows = [entry.row for entry in entries]
+        names = differing_columns(self._whole, rows, self.keys, self._target_columns.values())
+        if not names:
+            return "; keep one"
+        return (
+            f", and also differ in {quoted(names)}, which does not tell its scans apart; if they describe different "
+            "scans, add a column accession_number, series_uid or sop_instance_uid, and otherwise make them agree"
+        )
+
+
+def _facts(subjects: Sequence[Subject]) -> list[ScanFacts]:
+    """Return what tells each case apart from others. The folders that hold the whole export tell nothing."""
+    paths = [Path(each.source.removesuffix(".dcm")).parts for each in subjects]
+    levels = zip(*(path[:-1] for path in paths), strict=False)
+    shared = len(list(takewhile(lambda names: len(set(names)) == 1, levels)))
+    facts = []
+    for subject, path in zip(subjects, paths, strict=True):
+        header = defaultdict(str, subject.header)
+        # The name of one slice says nothing about its volume.
+        names = path[shared:] if header["image"] or not subject.header else path[shared:-1]
+        facts.append(
+            ScanFacts(
+                names,
+                side=header["side"],
+                view=header["view"],
+                date=subject.date,
+                study=subject.study_uid,
+                series_number=header["seriesNumber"],
+                description=header["description"],
+                identifiers=tuple(filter(None, (subject.study_uid, header["series"], header["image"]))),
+            )
+        )
+    return facts
 
 
 class _Lookup:
@@ -115,24 +293,10 @@ class _Lookup:
         return exact + [each for each in alike if not exact or each.patient in patients]
 
 
-def _agreed(entries: Sequence[_Entry], report: ImportReport) -> Cells:
-    """Merge the table rows that belong to one case into one value for each column.
-
-    If the rows contradict each other in any column, report that, and return empty values for all columns.
-    """
-    cells: Cells = {}
-    for entry in entries:
-        for column, value in entry.cells.items():
-            if value and cells.get(column) and class_name(value) != class_name(cells[column]):
-                for each in entries:
-                    report.problems.add(each.place, f"rows give one study different values for {column}; keep one")
-                return dict.fromkeys(entry.cells, "")
-            cells[column] = cells.get(column) or value
-    return cells
-
-
-def read_hospital_table(path: Path, targets: Sequence[str]) -> HospitalTable:
+def read_hospital_table(path: Path, targets: Sequence[str], classes: Wanted | None = None) -> HospitalTable:
     """Read a table's identifiers, its targets and its split.
+
+    `classes` lists the classes of the targets for which the table has a column for each class.
 
     Raises:
         CannotImportError: the table cannot be read or lacks a column; the message gives line and cause.
@@ -144,12 +308,21 @@ def read_hospital_table(path: Path, targets: Sequence[str]) -> HospitalTable:
         if patient is None and accession is None:
             detail = f'has no column "patient_id" or "accession_number" in line {table.header.line}'
             raise table.invalid(f"{detail}; give the column with that DICOM attribute one of these names")
+        marked = class_columns(table, classes or {})
+        if unmarked := [target for target, names in (classes or {}).items() if marked.get(target, []) != list(names)]:
+            raise CannotImportError(
+                f"--target {unmarked[0]}: an import takes every class, so give only the column; list the classes only "
+                "if the table has a column for each instead"
+            )
+        table = with_class_columns(table, marked, Description(Path()))
         chosen = {target: _column_of_classes(table, target) for target in targets}
         split = columns.only_column(table, columns.columns_with(table, columns.SPLIT), "the split")
         entries = [_entry(table, row, (patient, accession), chosen, split) for row in table.rows]
     except RefusedError as refused:
         raise CannotImportError(explain(refused)) from None
-    return HospitalTable(path, tuple(targets), tuple(each for each in entries if each))
+    return HospitalTable(
+        path, tuple(targets), tuple(each for each in entries if each), table, (patient, accession, split)
+    )
 
 
 def _column_of_classes(table: Table, target: str) -> int:
@@ -172,13 +345,14 @@ def _entry(
 ) -> _Entry | None:
     patient_id, accession = ("" if key is None else columns.identifier_in(table, row, key) for key in keys)
     cells = {target: columns.class_in(row.cells[column]) or "" for target, column in targets.items()}
+    cells = {target: "" if cell == OTHER_CLASS else cell for target, cell in cells.items()}
     if not patient_id and not accession:
         if any(cells.values()):
             raise table.invalid(f"has a class but no patient ID or accession number in line {row.line}; add one")
         return None
     if split is not None:
         cells[_SPLIT] = split_in(table, row, split)
-    return _Entry(f"{table.path} line {row.line}", patient_id, accession, cells)
+    return _Entry(f"{table.path} line {row.line}", patient_id, accession, cells, row)
 
 
 def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
@@ -232,6 +406,21 @@ def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report:
                 place, f"a cell was changed both in {TABLE} and in the table, and stays; make them agree"
             )
     return _with_cells(present, taken), _with_cells(earlier, taken)
+
+
+def withdrawn_cells(earlier: Cells, rows: Sequence[Cells], *, is_same_table: bool) -> Cells:
+    """Return the cells to change for a case whose patient has `rows`, none of which describes it.
+
+    A class that it has from an `earlier` import is emptied if one of these rows may have given it: either an earlier
+    release ignored the column that selects, or that column was corrected since. The split holds for the whole patient.
+    """
+    cells = {}
+    for row in rows if is_same_table else ():
+        for column, value in row.items():
+            if value and column != _SPLIT and class_name(value) == class_name(_in_column(earlier, column)):
+                cells[column] = ""
+    splits = {row.get(_SPLIT, "") for row in rows} - {""}
+    return cells | {_SPLIT: splits.pop()} if len(splits) == 1 and not earlier.get(_SPLIT) else cells
 
 
 def _with_cells(cells: Cells, new: Cells) -> Cells:

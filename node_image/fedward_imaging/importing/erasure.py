@@ -56,7 +56,7 @@ def _erase_records(state: State, records: Sequence[ImportedCase]) -> None:
     labels the files have, and does not mix two kinds.
     """
     names = {record.name for record in records}
-    for setting in ("accessions", "cells"):
+    for setting in ("accessions", "cells", "headers", "origins"):
         state.store(setting, {case: each for case, each in state.setting(setting).items() if case not in names})
     for record in records:
         state.keep_pseudonym(record)

@@ -16,7 +16,7 @@ from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.discovery import automatic_labels
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.importing.cases import Case, Parts, has_automatic_labels
-from fedward_imaging.importing.classes import Subject
+from fedward_imaging.importing.classes import Subject, header_values
 from fedward_imaging.importing.conversion import ENDING
 from fedward_imaging.importing.declarations import MERGED, Declarations
 from fedward_imaging.importing.edits import Edits, file_digest, have_same_content
@@ -62,6 +62,7 @@ class Output:
         self.people = People(rules, lambda *identifiers: f"p{state.pseudonym(*identifiers)[:12]}", state.records())
         self._contents: dict[str, str] = state.setting("contents")
         self._accessions: dict[str, str] = state.setting("accessions")
+        self._headers: dict[str, dict[str, str]] = state.setting("headers")
         self._channels = [name if rule.suv else f"{name} as stored" for name, rule in rules.channels.items()]
         self._automatic: dict[str, str] = state.setting("automatic")
         self.edits = Edits(folder, state)
@@ -130,7 +131,8 @@ class Output:
             self._contents[name] = " ".join(contents)
 
     def note_accession(self, name: str, case: Case) -> None:
-        """Remember a case's accession number, so that a table of classes can refer to it in this or a later import."""
+        """Remember a case's accession number, side and view, by which a table can refer to it now or later."""
+        self._headers[name] = header_values(case.first.series)
         self._accessions[name] = case.first.series.info.accession
 
     def note_makers(self, record: ImportedCase, parts: Parts) -> None:
@@ -146,12 +148,15 @@ class Output:
             self._unchecked.discard(record.name)
 
     def subjects(self) -> list[Subject]:
-        """Return each imported case with its patient's pseudonym and ID, its accession number and its study's UID."""
+        """Return each imported case with its patient's pseudonym and ID, and all else by which a table refers to it."""
         subjects = []
         for record in self.state.records():
-            patient_id, _, _, study_uid, *_ = record.origin
+            patient_id, _, date, study_uid, _, source = record.origin
             accession = self._accessions.get(record.name, "")
-            subjects.append(Subject(record.name, record.patient, patient_id, accession, study_uid))
+            header = self._headers.get(record.name, {})
+            subjects.append(
+                Subject(record.name, record.patient, patient_id, accession, study_uid, date, source, header)
+            )
         return subjects
 
     def is_as_staged(self, earlier: ImportedCase, record: ImportedCase) -> bool:
@@ -249,6 +254,7 @@ class Output:
                 report.notes.add(name, _UNWRITTEN_LABEL)
         self.state.store(MERGED, document)
         self.state.store("accessions", {each.case: each.accession for each in self.subjects() if each.accession})
+        self.state.store("headers", {each.case: each.header for each in self.subjects() if each.header})
         if patients:
             write_file(self.folder / DESCRIPTION, json.dumps(document, indent=2) + "\n")
         self.state.store("automatic", {name: each for name, each in self._automatic.items() if name not in gone})

@@ -19,8 +19,10 @@ from fedward_imaging.importing.classes import (
     HospitalTable,
     Subject,
     count_classes,
+    header_values,
     merge_cells,
     read_written,
+    withdrawn_cells,
     write_table,
 )
 from fedward_imaging.importing.conversion import Outcome, Task, convert
@@ -113,7 +115,9 @@ def preview(
         for case, parts in reviewed_cases(catalogue, rules, report, progress, people, has_classes=bool(table)):
             info = case.first.series.info
             name = series_place(case.first.series)
-            subjects.append(Subject(name, people.pseudonym_of(info), info.patient_id, info.accession, info.study_uid))
+            identifiers = (people.pseudonym_of(info), info.patient_id, info.accession, info.study_uid)
+            source = str(case.first.series.headers[0].source)
+            subjects.append(Subject(name, *identifiers, info.study_date, source, header_values(case.first.series)))
             report.labelled += bool(parts)
             report.unlabelled += not parts
             report.automatic += has_automatic_labels(parts)
@@ -132,8 +136,22 @@ def _store_classes(
     given: dict[str, Cells] = state.setting("cells") if cells else {}
     if cells and not given and state.is_newer_than(output.folder / TABLE):  # releases up to 0.5 did not store them
         given = dict(cells)
-    for case, joined in (table.join(subjects, report) if table else {}).items():
-        cells[case], given[case] = merge_cells(case, cells.get(case, {}), given.get(case, {}), joined, report)
+    # The pseudonym of the table that last described each case. Releases up to 0.10 stored none.
+    origins: dict[str, str] = state.setting("origins")
+    if table:
+        origin = state.pseudonym("table", table.path.name)
+        joined = table.match(subjects, report)
+        changes = dict(joined.cells)
+        for case, rows in joined.unselected.items():
+            is_same_table = origins.get(case, origin) == origin
+            changes[case] = withdrawn_cells(given.get(case, {}), rows, is_same_table=is_same_table)
+        for case, own in changes.items():
+            cells[case], given[case] = merge_cells(case, cells.get(case, {}), given.get(case, {}), own, report)
+        for case in joined.unselected:
+            if any(cells[case].get(target) for target in table.targets):
+                report.notes.add(case, f"a scan that no row describes keeps its earlier class; check it in {TABLE}")
+        origins |= dict.fromkeys(joined.cells, origin)
+    state.store("origins", {each.case: origins[each.case] for each in subjects if each.case in origins})
     state.store("table", {"targets": targets})
     write_table(output.folder, subjects, cells, targets)
     state.store("cells", {each.case: given.get(each.case, {}) for each in subjects})

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from tests.unit.trainer_reading import trainer_reads_like_check as trainer_reads_like_check
 
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.loading import load_job

@@ -3,6 +3,7 @@
 import locale
 
 import pytest
+from tests.unit.trainer_reading import trainer_reads_like_check as trainer_reads_like_check
 
 
 @pytest.fixture(autouse=True)

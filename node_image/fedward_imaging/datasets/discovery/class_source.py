@@ -1,7 +1,8 @@
 """Decide whether the classes of a dataset's scans come from a table or from the names of their folders.
 
 A table that dataset.json names is always used, and so is labels.csv. Any other table is preferred to the folders if it
-lists the scans and has a target's column, unless it only repeats the folders' classes.
+lists the scans and has a target's column, unless it only repeats the folders' classes. `passed_over` says why a table
+is not used.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from fedward_imaging.datasets.discovery.class_folders import with_folder_classes
 from fedward_imaging.datasets.path_patterns import CLASS
 from fedward_imaging.datasets.refusals import ExplainedError, at_site, setting
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import TABLE, NoScanNamedError, check_header, layout_of
+from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
+from fedward_imaging.datasets.tables.label_table import TABLE, names_scans
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading, check_allowed, has_targets, read_classes
@@ -49,8 +51,14 @@ def from_tables(
         by_folder, _ = _in_folders(folder, wanted or {FOLDER_TARGET: ()}, description)
     if by_folder and not wanted:
         return None
-    naming = [table for table in candidates.tables if _names_scans(table, index, description)]
-    fitting = [table for table in naming if has_targets(table, wanted)]
+    naming = [table for table in candidates.tables if names_scans(table, index, description)]
+    # A plan lists the classes that the check has found, which must not bring another table into play.
+    unlisted = dict.fromkeys(wanted, ())
+    fitting = [table for table in naming if has_targets(table, unlisted)]
+    if by_folder and not fitting:
+        [(target, classes)] = wanted.items()
+        wanted = {target: classes or sorted({case.classes[target] for case in by_folder if case.classes})}
+    fitting = fitting or [table for table in naming if has_targets(table, wanted)]
     if by_folder:
         return _unless_repeated(fitting, index, wanted, description, by_folder) if fitting else None
     if fitting:
@@ -115,18 +123,6 @@ def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Descript
     return False
 
 
-def _names_scans(table: Table, index: RowIndex, description: Description) -> bool:
-    """Return whether a table's cells refer to any of the dataset's scans, even if a cell fits several scans."""
-    try:
-        check_header(table, index)
-        layout_of(table, index, [], description)
-    except (NoScanNamedError, columns.ColumnMissingError):
-        return False
-    except RefusedError:
-        return any(index.find(cell) for row in table.rows for cell in row.cells)
-    return True
-
-
 def _unless_repeated(
     tables: Sequence[Table], index: RowIndex, wanted: Wanted, description: Description, by_folder: Sequence[Case]
 ) -> Reading | None:
@@ -136,7 +132,7 @@ def _unless_repeated(
     try:
         reading = read_classes(one_reading(index.root, tables, [target], description), index, wanted, description)
     except RefusedError as refused:
-        cells = {class_name(cell) for table in tables for row in table.rows for cell in row.cells}
+        cells = {class_name(cell) for table in tables for row in (table.header, *table.rows) for cell in row.cells}
         if cells.issuperset(map(class_name, folders)) and len(folders) > 1:
             return None
         shown = at_site(refused)
@@ -145,7 +141,7 @@ def _unless_repeated(
     pairs = {
         (class_name(case.classes[target]), class_name(other.classes.get(target, "")))
         for case, other in zip(reading.cases, by_folder, strict=False)
-        if target in case.classes
+        if case.classes.get(target, OTHER_CLASS) != OTHER_CLASS
     }
     own, theirs = ({pair[split] for pair in pairs} for split in (0, 1))
     is_same = all(first == second for first, second in pairs)

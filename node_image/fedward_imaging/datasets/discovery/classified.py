@@ -60,7 +60,7 @@ from fedward_imaging.datasets.tables.table_search import Candidates, find_tables
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.datasets.words import folder_words, words_of
 from fedward_protocol.datasets.channels import channel_name
-from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.classes import ABSENT, PRESENT, Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -114,10 +114,17 @@ def find_with_targets(
     scans = folder.cases
     extras = with_colours(replace(folder, cases=folder.test_cases, channels=stored_channels)).cases
     grouping: Sequence[str | None] = ()
-    if reading := read(candidates, RowIndex(root, [*scans, *extras]), folder, wanted, description):
+    index = RowIndex(root, [*scans, *extras])
+    reading = read(candidates, index, folder, wanted, description)
+    if reading and targets and (findings := reading.findings.keys() - wanted.keys()):
+        # The plan names each finding instead of their column, so the check must read what the trainer will.
+        wanted = {name: (ABSENT, PRESENT) if name in findings else own for name, own in reading.wanted.items()}
+        candidates = find_tables(root, files, description, list(wanted))
+        reading = read(candidates, index, folder, wanted, description)
+    if reading:
         wanted = reading.wanted
         proposals += reading.proposals
-        cases = [case for index, case in enumerate(reading.cases) if index < len(scans) or case.lines]
+        cases = [case for position, case in enumerate(reading.cases) if position < len(scans) or case.lines]
         folder = replace(reading.record_in(folder), is_table_chosen=candidates.are_chosen)
         folder = replace(folder, cases=tuple(cases))
     else:
@@ -125,7 +132,7 @@ def find_with_targets(
         folder, grouping = from_folders(folder, wanted, description)
     folder, of_columns = read_beside_classes(folder, candidates, wanted, description)
     folder = settle(replace(folder, targets=tuple(wanted)), description, of_columns + proposals, grouping, files)
-    cases, notices = _with_wanted_classes(folder.cases, wanted) if has_classes else (list(folder.cases), ())
+    cases, notices = _with_wanted_classes(folder, wanted) if has_classes else (list(folder.cases), ())
     return replace(
         folder,
         format=TABLE_FORMAT if reading else FOLDERS_FORMAT,
@@ -344,11 +351,13 @@ def _loose_scans(root: Path, description: Description, images: Sequence[Path], t
     return Folder(TABLE_FORMAT, tuple(cases), channels, {}, root=root, notices=notices, unused=masks)
 
 
-def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Case], tuple[Notice, ...]]:
+def _with_wanted_classes(folder: Folder, wanted: Wanted) -> tuple[list[Case], tuple[Notice, ...]]:
     """Give each class the spelling that the job lists, or else its commonest spelling, and return warnings too.
 
     A class that the job does not list is treated as unknown.
     """
+    cases = folder.cases
+    explained = {name for each in folder.notices if each.code == NoticeCode.CLASS_UNKNOWN for name in each.cases}
     spellings = {target: _spellings(cases, target, classes) for target, classes in wanted.items()}
     notices: tuple[Notice, ...] = ()
     for target, known in spellings.items():
@@ -367,7 +376,7 @@ def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Ca
         )
         notices += notice_about(foreign, NoticeCode.CLASS_NOT_IN_JOB, message, remedy)
     notices += notice_about(
-        [case.name for case in cases if not case.classes],
+        [case.name for case in cases if not case.classes and case.name not in explained],
         NoticeCode.CLASS_UNKNOWN,
         "scans have no class, and are left out",
         "If their classes are known, add them to the table, or move the scans into the folders of their classes.",
@@ -380,6 +389,9 @@ def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Ca
     if not any(case.classes for case in spelt):
         cause = f"no scan has a class of {', '.join(wanted)}"
         remedy = "fill in the column, or choose another target"
+        if explained:
+            cause += ", because a column selects among each patient's scans, and its cells fit none of their paths"
+            remedy = 'correct that column, or set it to false under "selectingColumns" in dataset.json'
         raise RefusedError(Reason.LABEL_MISSING, cause, remedy)
     return spelt, notices
 

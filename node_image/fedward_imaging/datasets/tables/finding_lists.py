@@ -70,6 +70,24 @@ def listed_targets(table: Table, wanted: Wanted) -> dict[str, int]:
     return found
 
 
+def are_within_cells(table: Table, names: Sequence[str]) -> bool:
+    """Return whether any of the names is a finding in a table's cells, and so no heading.
+
+    It is if a cell lists it beside another finding, or if different rows have it.
+    """
+    wanted = set(map(class_name, names))
+    for column in range(len(table.columns)):
+        cells = set(table.values(column))
+        separator = _separator(list(cells))
+        lists = [_parts(cell, separator) for cell in cells if separator and separator in cell]
+        if any(class_name(part) in wanted for parts in lists if len(parts) > 1 for part in parts):
+            return True
+        alone = {cell for cell in cells if class_name(cell) in wanted}
+        if len({row.cells for row in table.rows if row.cells[column] in alone}) > 1:
+            return True
+    return False
+
+
 def with_finding_columns(table: Table, findings: Mapping[str, int], description: Description) -> Table:
     """Add a column for each finding, which is 1 in rows that list the finding and 0 in rows that list only others."""
     if not findings:

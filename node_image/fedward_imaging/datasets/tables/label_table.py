@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -15,7 +16,16 @@ from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
 from fedward_imaging.datasets.splits.lists.wording import cohort_split, split_of_cell
 from fedward_imaging.datasets.splits.split_names import folder_split, split_within
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.finding_lists import are_within_cells
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.row_selection import (
+    NamedRow,
+    RowSelection,
+    declaration,
+    differing_columns,
+    quoted,
+    select_scans,
+)
 from fedward_imaging.datasets.tables.table import Row, Table, read_table
 from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
@@ -35,6 +45,12 @@ class NoScanNamedError(ExplainedError):
 
 def read_label_table(path: Path, targets: Sequence[str]) -> Table:
     """Read a table of labels. Its header is recognised by usual column names for cases or patients, or by `targets`."""
+    # A target may be a finding within cells, such as Effusion|Mass, whose row must not be taken for the header.
+    with suppress(RefusedError):
+        table = read_table(path, columns.is_key)
+        lacking = [target for target in targets if not columns.has_column(table, target)]
+        if not lacking or are_within_cells(table, lacking):
+            return table
     wanted = set(map(class_name, targets))
     return read_table(path, lambda name: columns.is_key(name) or class_name(name) in wanted)
 
@@ -59,6 +75,7 @@ class Layout:
 
     Attributes:
         is_loose: a cell in the column `case` need only match the start of a scan's name, or the number in that name.
+        level: the level of the folders that the cells name, if the scans lie deeper, as in P01/left/1.png.
     """
 
     case: int
@@ -66,18 +83,19 @@ class Layout:
     split: int | None
     targets: Mapping[str, int]
     is_loose: bool = False
+    level: int | None = None
 
 
 def lacks_header(table: Table, index: RowIndex) -> bool:
     """Return whether a table has no header row, which shows in a first row that already names one of the scans."""
 
-    def names_scans(column: int) -> bool:
+    def names_most(column: int) -> bool:
         return 2 * sum(bool(index.find(cell)) for cell in table.values(column)) > len(table.rows)
 
     if any(map(columns.is_key, table.columns)):
         return False
     found = [index.find(name) for name in table.columns]
-    return any(0 < 2 * len(scans) < len(index.scans) and names_scans(column) for column, scans in enumerate(found))
+    return any(0 < 2 * len(scans) < len(index.scans) and names_most(column) for column, scans in enumerate(found))
 
 
 def check_header(table: Table, index: RowIndex) -> None:
@@ -85,6 +103,18 @@ def check_header(table: Table, index: RowIndex) -> None:
     if lacks_header(table, index):
         detail = f"has no header, since line {table.header.line} names a scan"
         raise table.invalid(detail, "add a first line that names the columns, such as image,diagnosis")
+
+
+def names_scans(table: Table, index: RowIndex, description: Description) -> bool:
+    """Return whether a table's cells refer to any of the dataset's scans, even if a cell fits several scans."""
+    try:
+        check_header(table, index)
+        _find_layout(table, index, [], description, for_classes=True)
+    except (NoScanNamedError, columns.ColumnMissingError):
+        return False
+    except RefusedError:
+        return any(index.find(cell) for row in table.rows for cell in row.cells)
+    return True
 
 
 def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description: Description) -> Layout:
@@ -96,20 +126,65 @@ def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description
         RefusedError: DATASET_FORMAT_UNKNOWN if a column is missing or ambiguous. It is a `NoScanNamedError` if no
             column names any scan.
     """
+    return _find_layout(table, index, targets, description, for_classes=bool(targets))
+
+
+def _find_layout(
+    table: Table, index: RowIndex, targets: Sequence[str], description: Description, *, for_classes: bool
+) -> Layout:
     scan = (
         columns.declared_column(table, description.columns["scan"], "scan") if "scan" in description.columns else None
     )
     patient = columns.column_for(table, "patient", columns.PATIENT, description)
     split = columns.column_for(table, "split", columns.SPLIT, description)
     positions = {target: columns.target_column(table, target) for target in targets}
+    # A table beside masks that releases did not read must not change the patients, and with them the split.
+    is_open = for_classes and scan is None
+    by_patient = Layout(patient, patient, split, positions) if is_open and patient is not None else None
+    if by_patient and (layout := _by_patient_and_image(table, index, by_patient, description)):
+        return layout
     for is_loose in (False, True):
         search = _CaseColumns(table, index, patient, is_loose)
         candidates = [scan] if scan is not None else search.candidates({*positions.values()})
         if (case := next(filter(search.matches, candidates), None)) is not None:
             return Layout(case, patient, split, positions, is_loose)
+    if by_patient and (layout := _in_outer_folders(table, index, by_patient)):
+        return layout
     detail = f"names no scan of the folder below its header in line {table.header.line}"
     refused = table.invalid(detail, 'give files in a column "image", or names of cases in a column "case"')
     raise NoScanNamedError(refused.reason, refused.cause, refused.site_cause, refused.remedy)
+
+
+def _in_outer_folders(table: Table, index: RowIndex, layout: Layout) -> Layout | None:
+    """Return a layout in which the patient names a folder around the scans' own, unless a column is to name them."""
+    if any(columns.columns_with(table, role) for role in (columns.FILE, columns.CASE)):
+        return None
+    return _with_level(table, index, layout)
+
+
+def _with_level(table: Table, index: RowIndex, layout: Layout) -> Layout | None:
+    level = index.level_of(columns.identifier_in(table, row, layout.case) for row in table.first_rows(layout.case))
+    return None if level is None else replace(layout, level=level)
+
+
+def _by_patient_and_image(table: Table, index: RowIndex, layout: Layout, description: Description) -> Layout | None:
+    """Return a layout in which the patient names the scans, if the column of images only selects among them.
+
+    That is so if its cells, such as 1 and 2, recur from patient to patient, or name no scan by themselves.
+    """
+    images = columns.columns_with(table, columns.FILE)
+    if not images or columns.columns_with(table, columns.CASE):
+        return None
+    exact = _CaseColumns(table, index, layout.patient, is_loose=False)
+    loose = replace(exact, is_loose=True)
+    if any(not exact.recurs(column) and loose.matches(column) for column in images):
+        return None
+    search = next((each for each in (exact, loose) if each.matches(layout.case)), None)
+    found = replace(layout, is_loose=search.is_loose) if search else _with_level(table, index, layout)
+    if found is None:
+        return None
+    selection = _select(table, found, index, _named_rows(table, found, index, None), description)
+    return None if selection.columns.keys().isdisjoint(images) else found
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,9 +224,19 @@ class _CaseColumns:
         candidates = [each for each in others if table.columns[each] and self._names_most(each)]
         if self.patient in candidates and any(self._is_within_patient(each) for each in candidates):
             candidates.remove(self.patient)
+        elif self.patient in candidates:
+            candidates = [each for each in candidates if not self.recurs(each)]
         self._refuse_several(candidates)
         candidates = candidates or columns.columns_with(table, columns.UNSPECIFIC)
         return candidates if self.patient is None else [*candidates, self.patient]
+
+    def recurs(self, column: int) -> bool:
+        """Return whether different patients share a cell of this column, as they share a date or an image's number."""
+        if self.patient is None:
+            return False
+        pairs = {(row.cells[column], caseless(row.cells[self.patient])) for row in self.table.rows}
+        cells = [cell for cell, patient in pairs if cell and patient]
+        return len(set(cells)) < len(cells)
 
     def _holds_files(self, column: int) -> bool:
         counts = Counter(self.table.values(column))
@@ -199,7 +284,14 @@ class _CaseColumns:
 def with_rows(
     table: Table, layout: Layout, index: RowIndex, description: Description, split: str | None = None
 ) -> list[Case]:
-    """Return each scan as a case with the classes, patient and split that its rows in a table of labels give it.
+    """Return the cases of `join_rows`, without the selection."""
+    return join_rows(table, layout, index, description, split)[0]
+
+
+def join_rows(
+    table: Table, layout: Layout, index: RowIndex, description: Description, split: str | None = None
+) -> tuple[list[Case], RowSelection]:
+    """Return each scan as a case with the classes, patient and split of its rows, and how columns selected the rows.
 
     After these comes a case that is marked as unreadable for each row that has a class but matches no scan.
 
@@ -213,25 +305,36 @@ def with_rows(
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
     """
-    is_by_patient = layout.case == layout.patient
+    named = _named_rows(table, layout, index, split)
+    # The patient is the same whichever scans a row describes.
+    selection = _select(table, layout, index, named if layout.targets else [], description)
     rows: dict[int, list[Row]] = defaultdict(list)
+    naming: dict[frozenset[int], Row] = {}
     strays = []
     has_studies = False
-    for row in table.rows:
-        cell = columns.identifier_in(table, row, layout.case)
-        found = _in_split(index, index.find(cell, is_patient=is_by_patient, is_loose=layout.is_loose), split)
-        if len(found) > 1 and not is_by_patient:
-            if not index.is_study(cell):
-                detail = f"has a name in line {row.line} that matches {len(found)} scans"
-                raise table.invalid(detail, "give the file name with its folder and extension")
-            has_studies = True
-        for position in found:
+    for row, cell, found in named:
+        selected = selection.scans.get(row.line, found)
+        is_group = len(found) < 2 or layout.case == layout.patient or index.is_study(cell)
+        if len(selected) > 1 and not is_group:
+            detail = f"has a name in line {row.line} that matches {len(found)} scans"
+            raise table.invalid(detail, "give the file name with its folder and extension")
+        has_studies |= len(found) > 1
+        if is_group:
+            naming.setdefault(found, row)
+        for position in selected:
             rows[position].append(row)
         if not found and any(columns.class_in(row.cells[column]) for column in layout.targets.values()):
             strays.append(row)
     if has_studies and layout.patient is None and not any(scan.patient for scan in index.scans):
         layout = replace(layout, patient=layout.case)  # the views of a study must stay together
-    cases = [_described(table, layout, scan, rows[position], description) for position, scan in enumerate(index.scans)]
+    cases = []
+    for position, scan in enumerate(index.scans):
+        own = _without_other_side(layout, selection, position)
+        cases.append(_described(table, own, scan, rows[position], description))
+    # A scan that no row selects has no class, but still belongs to the patient.
+    for position, row in {scan: row for scans, row in naming.items() for scan in scans if not rows[scan]}.items():
+        case = _described(table, replace(layout, targets={}), cases[position], [row], description)
+        cases[position] = replace(cases[position], patient=case.patient, aliases=case.aliases)
     lines = listed(str(row.line) for row in strays)
     detail = f"{table.title} names no scan of the folder in line {lines}"
     remedy = "correct the name, or remove the row"
@@ -239,7 +342,41 @@ def with_rows(
         name = stem_of(re.split(r"[/\\]", row.cells[layout.case])[-1]) or f"line {row.line}"
         stray = Case(name, {}, None, fault=(Reason.CASE_UNREADABLE, detail, remedy))
         cases.append(_described(table, layout, stray, [row], description))
-    return cases
+    return cases, selection
+
+
+def _without_other_side(layout: Layout, selection: RowSelection, position: int) -> Layout:
+    """Return the layout without the targets that are about another side than the scan at `position` shows."""
+    others = [column for column, scans in selection.other_side.items() if position in scans]
+    if not others:
+        return layout
+    return replace(layout, targets={name: column for name, column in layout.targets.items() if column not in others})
+
+
+def _named_rows(table: Table, layout: Layout, index: RowIndex, split: str | None) -> list[NamedRow]:
+    """Return each row with all scans that its cell for the case names."""
+    named = []
+    for row in table.rows:
+        cell = columns.identifier_in(table, row, layout.case)
+        if layout.level is None:
+            found = index.find(cell, is_patient=layout.case == layout.patient, is_loose=layout.is_loose)
+        else:
+            found = index.find_at_level(cell, layout.level)
+        named.append(NamedRow(row, cell, _in_split(index, found, split)))
+    return named
+
+
+def _select(
+    table: Table, layout: Layout, index: RowIndex, named: Sequence[NamedRow], description: Description
+) -> RowSelection:
+    def names_group(cell: str, scans: frozenset[int]) -> bool:
+        if len(scans) != 1:
+            return bool(scans)
+        return layout.case == layout.patient or not index.names_file(cell, min(scans))
+
+    groups = [each for each in named if names_group(each.key, each.scans)]
+    keys = (layout.case, layout.patient, layout.split)
+    return select_scans(table, groups, index.facts_of, keys, list(layout.targets.values()), description)
 
 
 def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> frozenset[int]:
@@ -266,7 +403,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         given = {line: value for line, value in values.items() if value}
         if len({compared[line] for line in given}) > 1:
             detail = f"gives one scan different values for {what} in the lines {listed(map(str, given))}"
-            raise table.invalid(detail, "keep one row for each scan")
+            raise _contradiction(table, layout, [row for row in rows if row.line in given], detail)
         return next(iter(given.values()), None)
 
     classes = {}
@@ -294,6 +431,23 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         table=table.path,
         aliases=(*(row.cells[layout.case] for row in rows), *filter(None, [scan.patient])),
     )
+
+
+def _contradiction(table: Table, layout: Layout, rows: Sequence[Row], detail: str) -> RefusedError:
+    """Return the error for rows that give one scan different values, with the other columns in which they differ."""
+    keys = {layout.case, layout.patient, layout.split}
+    names = differing_columns(table, rows, keys, layout.targets.values())
+    if not names:
+        return table.invalid(detail, "keep one row for each scan")
+    remedy = 'if the rows describe different scans, give their files in a column "image"; otherwise make them agree'
+    refused = table.invalid(f"{detail}, which also differ in another column", remedy)
+    refused.site_cause = f"{table.path.name} {detail}, which also differ in {quoted(names)}"
+    refused.site_remedy = (
+        'if the rows describe different scans, give their files in a column "image", or put that column\'s values '
+        f"into the scans' paths and add {declaration(names[:1], selects=True)} to dataset.json; otherwise make the "
+        "rows agree"
+    )
+    return refused
 
 
 def split_in(table: Table, row: Row, column: int) -> str:

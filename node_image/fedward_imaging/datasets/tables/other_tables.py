@@ -1,8 +1,7 @@
-"""Look at the tables that do not give the classes: they may have the patients, or a misspelt target."""
+"""Look at the tables that do not give the classes: they may have the patients."""
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -14,12 +13,13 @@ from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
 from fedward_imaging.datasets.splits.table_patients import with_table_patients
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
+from fedward_imaging.datasets.tables.label_table import NoScanNamedError
+from fedward_imaging.datasets.tables.passed_over import with_reasons
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table, is_named_labels
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
 from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
-from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
 
@@ -71,6 +71,7 @@ def read_beside_classes(
     """Read the patients of a classification dataset from tables other than its table of classes.
 
     Only labels.csv and the columns that dataset.json names are used. Others that look like patients get a warning.
+    Then each table that names the scans or has the column of a `wanted` target gets the reason why it gives no classes.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
@@ -84,8 +85,6 @@ def read_beside_classes(
             continue
         is_declared = any(columns.has_column(table, name) for name in _lacking(folder, description).values())
         try:
-            if not folder.table:
-                folder = replace(folder, notices=folder.notices + _target_notices(table, index, wanted))
             reading = read_rows([table], index, {}, description)
             if is_declared:
                 proposals = [replace(each, rank=Rank.LABEL_TABLE) for each in reading.proposals] + proposals
@@ -105,7 +104,7 @@ def read_beside_classes(
     notices = list(dict.fromkeys(folder.notices))
     if any(each.topic is Topic.PATIENTS for each in proposals):
         notices = [each for each in notices if each.code != NoticeCode.SAME_PATIENT_SUSPECTED]
-    return replace(folder, notices=tuple(notices)), proposals
+    return with_reasons(replace(folder, notices=tuple(notices)), candidates, wanted, description), proposals
 
 
 def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
@@ -170,21 +169,3 @@ def _warn(folder: Folder, reading: Reading) -> Folder:
 
 def _about(cases: Sequence[Case], code: NoticeCode, message: str, line: str) -> Notice:
     return notice_about([case.name for case in cases], code, message, "To use it, add to dataset.json:", line)[0]
-
-
-def _target_notices(table: Table, index: RowIndex, wanted: Wanted) -> tuple[Notice, ...]:
-    """Return a warning if the classes come from folder names, although `table` may have been meant to give them.
-
-    That is suspected if the table lacks a header, or has a column whose name is nearly that of a wanted target.
-    """
-    names = list(map(class_name, table.columns))
-    near = [difflib.get_close_matches(key, names, cutoff=0.8) for key in map(class_name, wanted) if key not in names]
-    if lacks_header(table, index):
-        cause, remedy = "has no header", "If it has the classes, add a first line that names its columns."
-    elif any(near) and any(index.find(cell) for row in table.rows for cell in row.cells):
-        cause, remedy = "has a column whose name is nearly the target's", "If it is meant, correct the target."
-    else:
-        return ()
-    return (
-        Notice(NoticeCode.FILES_UNUSED, 1, f"the folders give the classes, but a table of the scans {cause}", remedy),
-    )

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.tables.scan_facts import ScanFacts
 from fedward_imaging.datasets.words import Words, folders_of, relative_path, words_of
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import Named, NameIndex
@@ -58,6 +59,31 @@ class RowIndex:
         name = re.split(r"[/\\]", cell.rstrip("/\\"))[-1]
         return found == self._names.find_folder(cell) and caseless(name) in map(caseless, common)
 
+    def find_at_level(self, cell: str, level: int) -> frozenset[int]:
+        """Return the scans at any depth below a folder of this name, which lies `level` folders below the root."""
+        return frozenset(self._levels[level].get(_folder_key(cell), ()))
+
+    def level_of(self, cells: Iterable[str]) -> int | None:
+        """Return the level of folders that has the most of these names, or None if no folder has any."""
+        names = set(map(_folder_key, cells))
+        counts = {level: len(names & folders.keys()) for level, folders in self._levels.items()}
+        return max(counts, key=counts.__getitem__) if any(counts.values()) else None
+
+    def names_file(self, cell: str, position: int) -> bool:
+        """Return whether a cell names the scan at `position` itself, and not its patient, study or folder."""
+        scan = self.scans[position]
+        name = caseless(stem_of(re.split(r"[/\\]", cell)[-1]))
+        return name in map(caseless, (scan.name, *(stem_of(path.name) for path in scan.image_files)))
+
+    def facts_of(self, position: int) -> ScanFacts:
+        """Return what the path of a scan shows. Of several channels, only what they have in common counts."""
+        scan = self.scans[position]
+        paths = [(*folders_of(self.root, path), stem_of(path.name)) for path in scan.image_files]
+        if len(paths) == 1:
+            return ScanFacts(paths[0])
+        shared = [names[0] for names in zip(*paths, strict=False) if len(set(names)) == 1]
+        return ScanFacts(tuple(shared) if scan.name in shared else (*shared, scan.name))
+
     @cached_property
     def _names(self) -> NameIndex:
         def named(scan: Case) -> Named:
@@ -65,6 +91,15 @@ class RowIndex:
             return Named([scan.name], [scan.patient or ""], files)
 
         return NameIndex(map(named, self.scans), stem_of)
+
+    @cached_property
+    def _levels(self) -> dict[int, dict[str, set[int]]]:
+        levels: dict[int, dict[str, set[int]]] = defaultdict(lambda: defaultdict(set))
+        for position, scan in enumerate(self.scans):
+            for path in scan.image_files:
+                for level, name in enumerate(folders_of(self.root, path)):
+                    levels[level][_folder_key(name)].add(position)
+        return levels
 
     @cached_property
     def _parts(self) -> dict[Words, set[int]]:
@@ -78,3 +113,7 @@ class RowIndex:
                 for match in filter(None, map(_LONG_NUMBER.fullmatch, (*folders_of(self.root, path), stem))):
                     parts[(match[1],)].add(position)
         return parts
+
+
+def _folder_key(name: str) -> str:
+    return str(int(name)) if name.isdecimal() else caseless(name)  # a spreadsheet removes leading zeros

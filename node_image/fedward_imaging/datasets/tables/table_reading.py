@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -13,17 +14,23 @@ from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.lists.wording import cohort_split
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, propose
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.class_columns import class_columns, exclusive_columns, with_class_columns
 from fedward_imaging.datasets.tables.finding_lists import (
     findings_in,
     findings_to_predict,
     listed_targets,
     with_finding_columns,
 )
-from fedward_imaging.datasets.tables.label_table import Layout, check_header, layout_of, possible_targets, with_rows
+from fedward_imaging.datasets.tables.label_table import Layout, check_header, join_rows, layout_of, possible_targets
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.row_selection import RowSelection, quoted
 from fedward_imaging.datasets.tables.table import Table, is_named_labels
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split
-from fedward_imaging.datasets.tables.unused_columns import unclear_cell_notices, unused_column_notices
+from fedward_imaging.datasets.tables.unused_columns import (
+    selection_notices,
+    unclear_cell_notices,
+    unused_column_notices,
+)
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
 from fedward_protocol.text import listed
@@ -69,7 +76,9 @@ def has_targets(table: Table, wanted: Wanted) -> bool:
     """Return whether a table has classes for any of the `wanted` targets; if none is wanted, for any target."""
     if not wanted:
         return bool(_offered_targets(table))
-    return any(columns.has_column(table, target) for target in wanted) or bool(listed_targets(table, wanted))
+    if any(columns.has_column(table, target) for target in wanted):
+        return True
+    return bool(listed_targets(table, wanted) or class_columns(table, wanted))
 
 
 def read_classes(tables: Sequence[Table], index: RowIndex, wanted: Wanted, description: Description) -> Reading:
@@ -84,6 +93,10 @@ def read_classes(tables: Sequence[Table], index: RowIndex, wanted: Wanted, descr
         check_header(table, index)
     # First, because any later refusal says something about the target's column.
     check_allowed(wanted, _lists(tables, wanted), description)
+    marked = [class_columns(table, wanted) for table in tables]
+    # The hospital allows columns, so a job must not reach others by listing them as classes.
+    check_allowed({name: () for each in marked for names in each.values() for name in names}, {}, description)
+    tables = [with_class_columns(table, own, description) for table, own in zip(tables, marked, strict=True)]
     if wanted:
         wanted = _one_for_each_finding(tables, wanted, findings_to_predict)
     else:
@@ -100,7 +113,7 @@ def read_classes(tables: Sequence[Table], index: RowIndex, wanted: Wanted, descr
         findings = {target: columns.target_column(table, lists[target]) for target in lacking}
         extended.append(with_finding_columns(table, findings, description))
         _check_columns(extended[-1], wanted)
-    reading = read_rows(extended, index, wanted, description, lists)
+    reading = read_rows(extended, index, wanted, description, lists, marked[0])
     return replace(reading, findings=lists)
 
 
@@ -110,15 +123,23 @@ def read_rows(
     wanted: Wanted,
     description: Description,
     lists: Mapping[str, str] | None = None,
+    marked: Mapping[str, Sequence[str]] | None = None,
 ) -> Reading:
-    """Read each scan's patient from the tables and, if any targets are `wanted`, its classes and its split."""
+    """Read each scan's patient from the tables and, if any targets are `wanted`, its classes and its split.
+
+    `lists` and `marked` have the columns from which a target's column was made: the one that lists it as a finding, or
+    one for each of its classes.
+    """
     layouts = [layout_of(table, index, list(wanted), description) for table in tables]
     cases = list(index.scans)
+    selections = []
     for table, layout in zip(tables, layouts, strict=True):
         is_plain = len(tables) == 1 and is_named_labels(table.path)
         split = None if is_plain else table_split(index.root, table.path)
         side = cohort_split(split, [*folders_of(index.root, table.path), table.path.stem])
-        for position, case in enumerate(with_rows(table, layout, index, description, split)):
+        joined, selection = join_rows(table, layout, index, description, split)
+        selections.append(selection)
+        for position, case in enumerate(joined):
             placed = replace(case, side=case.side or side) if len(tables) > 1 and layout.split is None else case
             if position >= len(index.scans):
                 cases.append(placed)
@@ -127,9 +148,14 @@ def read_rows(
                 raise competing("two tables have a row for one scan", choices)
             elif case.lines:
                 cases[position] = placed
+            elif not cases[position].lines and case.patient:
+                cases[position] = case
     names = listed(table.path.name for table in tables)
     sources = {"classes": names} if wanted else {}
-    uses = _uses(tables[0], layouts[0], lists or {})
+    pairs_of_tables = list(zip(tables, selections, strict=True))
+    if selecting := dict.fromkeys(table.columns[column] for table, each in pairs_of_tables for column in each.columns):
+        sources["classes"] += f", whose column {quoted(selecting, 'and')} selects among a patient's scans"
+    uses = _uses(tables[0], layouts[0], selections[0], lists or {}, marked or {})
     # The cases also carry what the scans had before, which is not the table's to propose.
     pairs = list(zip_longest(cases, index.scans, fillvalue=Case("", {}, None)))
     patients = [(case, case.patient) for case, scan in pairs if case.patient != scan.patient]
@@ -138,7 +164,10 @@ def read_rows(
     proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
     proposals += propose(Topic.SPLIT, rank, names, splits if wanted else [])
     reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals)
-    return replace(reading, notices=_notices(reading, layouts[0], index, description))
+    notices = _notices(reading, layouts[0], index, description)
+    for table, selection in pairs_of_tables:
+        notices += selection_notices(table, selection, cases)
+    return replace(reading, notices=notices)
 
 
 def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
@@ -180,7 +209,13 @@ def _check_columns(table: Table, wanted: Wanted) -> None:
     if not wanted:
         raise table.invalid(f"has no column of classes in line {table.header.line}", "add one, such as diagnosis")
     for target, classes in wanted.items():
-        column = columns.target_column(table, target)
+        try:
+            column = columns.target_column(table, target)
+        except columns.ColumnMissingError as missing:
+            if names := exclusive_columns(table):
+                option = shlex.quote(f"{target}={','.join(names)}")
+                missing.site_remedy = f"to read its column for each class, give --target {option}"
+            raise
         if not classes and (cause := columns.why_no_classes(table, column)):
             raise table.invalid(f'{cause}, in its column "{target}"', "choose a column of classes")
 
@@ -206,24 +241,30 @@ def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Des
     # The patients that only join the views of a study do not count as given.
     cases = [replace(case, patient=scan.patient) if layout.patient is None else case for case, scan in pairs]
     cases = [case for case in cases if case.table == table.path]
-    used = {layout.case, layout.patient, layout.split, *layout.targets.values()}
-    unused = [column for column in range(len(table.columns)) if column not in used]
+    unused = [column for column, name in enumerate(table.columns) if name in reading.columns.get("unused", ())]
     notices = unused_column_notices(table, unused, cases)
     return notices + unclear_cell_notices(table, reading.wanted, cases, description)
 
 
-def _uses(table: Table, layout: Layout, lists: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+def _uses(
+    table: Table, layout: Layout, selection: RowSelection, lists: Mapping[str, str], marked: Mapping[str, Sequence[str]]
+) -> dict[str, tuple[str, ...]]:
     """Return a table's column names grouped by their use, such as "scans", "patients", "classes" or "unused"."""
     uses: dict[str, list[str]] = defaultdict(list)
     roles = {"scans": layout.case, "patients": layout.patient, "split": layout.split}
     for role, column in roles.items():
         if column is not None:
             uses[role].append(table.columns[column] or f"column {column + 1}")
+    for column, aspect in selection.columns.items():
+        uses[f"selects scans by {aspect}"].append(table.columns[column] or f"column {column + 1}")
+    of_classes = {class_name(name) for names in marked.values() for name in names}
     for column, name in enumerate(table.columns):
-        if name in lists.values():
+        if class_name(name) in of_classes:
+            uses["one for each class"].append(name)
+        elif name in lists.values():
             uses["several findings in a cell, with a target for each"].append(name)
         elif column in layout.targets.values():
-            uses["classes"] += [] if name in lists else [name]
-        elif column not in roles.values() and (name or table.values(column)):
+            uses["classes"] += [] if name in lists or name in marked else [name]
+        elif column not in (*roles.values(), *selection.columns) and (name or table.values(column)):
             uses["unused"].append(name or f"column {column + 1}")
     return {use: tuple(names) for use, names in sorted(uses.items(), key=lambda item: item[0] == "unused") if names}

@@ -29,11 +29,13 @@ class Candidates:
         are_chosen: whether dataset.json or their file name selects the tables, in which case they are used whatever
             their content.
         faults: the errors of unreadable tables that have a scan column.
+        unread: the other tables of a folder whose tables are chosen.
     """
 
     tables: tuple[Table, ...]
     are_chosen: bool
     faults: tuple[TableError, ...] = ()
+    unread: tuple[Path, ...] = ()
 
 
 def has_table(files: Sequence[Path]) -> bool:
@@ -50,7 +52,8 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
     names = [*targets, *description.columns.values()]
     declared = declared_tables(files, description, description.tables, "labelTable")
     if chosen := declared or _named(root, files, description):
-        return Candidates(tuple(read_label_table(path, names) for path in chosen), are_chosen=True)
+        unread = tuple(path for path in readable_tables(root, files) if path not in chosen)
+        return Candidates(tuple(read_label_table(path, names) for path in chosen), are_chosen=True, unread=unread)
     tables = []
     faults = []
     for path in readable_tables(root, files):

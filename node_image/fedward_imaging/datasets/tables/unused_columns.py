@@ -1,6 +1,7 @@
 """Warn about a table of labels that may be misread.
 
-An unused column may name the patients or the split, and blank cells or -1 may mean something else than assumed.
+An unused column may name the patients or the split, and blank cells or -1 may mean something else than assumed. A
+column that selects among a patient's scans may leave some without a row.
 """
 
 from __future__ import annotations
@@ -8,12 +9,13 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from fedward_imaging.datasets.cases import Case, Notice, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.row_selection import RowSelection, declaration
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.words import folder_words
 from fedward_protocol.datasets.classes import Wanted, class_name
@@ -93,6 +95,48 @@ def unclear_cell_notices(
         "Give the class that they stand for in dataset.json, or null if they are unknown:",
         setting("cellValues", {"": "0"}),
     )
+
+
+def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Case]) -> tuple[Notice, ...]:
+    """Warn about scans that no row selects, rows that select no scan, and columns that may be meant to select.
+
+    `cases` has the scans in the order of their positions, with their classes.
+    """
+
+    def names_of(scans: Iterable[int]) -> list[str]:
+        return sorted({cases[scan].name for scan in scans})
+
+    aspects = " and ".join(dict.fromkeys(selection.columns.values()))
+    ignoring = declaration([table.columns[column] for column in selection.columns], selects=False)
+    unselected = selection.unselected.union(*selection.other_side.values())
+    notices = notice_about(
+        names_of(scan for scan in unselected if not cases[scan].classes),
+        NoticeCode.CLASS_UNKNOWN,
+        f"scans are left out, because a column selects among a patient's scans by {aspects}, and no row selects them",
+        "If their classes are known, add rows for them. If a row describes all scans of its patient, add to "
+        "dataset.json:",
+        ignoring,
+    )
+    idle = [each for each in selection.named if not selection.scans[each.row.line]]
+    notices += notice_about(
+        names_of(scan for each in idle for scan in each.scans),
+        NoticeCode.CELLS_UNCLEAR,
+        f"rows of these patients are not used, because no scan's path shows their {aspects}",
+        f"Correct the paths or the cells in line {listed(str(each.row.line) for each in idle)}, unless those scans "
+        "are missing. If a row describes all scans of its patient, add to dataset.json:",
+        ignoring,
+    )
+    for column, lines in selection.doubts.items():
+        notices += notice_about(
+            names_of(scan for line in lines for scan in selection.scans[line]),
+            NoticeCode.CELLS_UNCLEAR,
+            "a row labels all scans of its patient, although a column seems to select among them; its cell is blank, "
+            "or the scans' paths do not show its value",
+            'Fill in the cell, with "both" for two sides, and put its value into the paths, as in P01_left.png. If '
+            "these rows do describe all scans, add to dataset.json:",
+            declaration([table.columns[column]], selects=column in selection.columns),
+        )
+    return notices
 
 
 def _all_of(cases: Mapping[str, Sequence[str]]) -> list[str]:

@@ -1,0 +1,331 @@
+"""Compare one column of a table with the paths and headers of the scans that its rows name.
+
+A column can be compared in several ways, such as by side or by a number in the path. `row_selection` chooses.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import cache, cached_property, partial
+
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.tables import scan_facts
+from fedward_imaging.datasets.tables.scan_facts import BOTH, NOTHING, ScanFacts, tokens_of
+from fedward_imaging.datasets.tables.table import Row
+from fedward_imaging.datasets.words import Words
+from fedward_protocol.datasets.classes import written_class
+
+Values = frozenset[str]
+
+_LONGEST_RANGE = 10_000
+_MOST_NUMBERS_IN_PATH = 6
+_NUMBERS = re.compile(r"[^\W\d_]*[ _-]?\d+([-,;|+ ]+\d+)*")
+
+
+class Aspect(StrEnum):
+    """What a column says about the scans that a row describes."""
+
+    SIDE = "side"
+    VIEW = "view"
+    DATE = "date"
+    VISIT = "visit"
+    IMAGE = "image"
+    SERIES = "series"
+    SLICE = "slice"
+    NAME = "name"
+
+
+_NUMBERED = "(id|uid|instanceuid|no|nr|num|number|nummer|index|idx|name|code|label)"
+_ORGAN = "(eye|breast|knee|hip|ear|kidney|auge|brust|knie|oeil|ojo)"
+_HEADINGS = {
+    Aspect.SIDE: re.compile(
+        rf"(image|scan|body|{_ORGAN})?(side|laterality|seite|lateralität|lado|côté)|{_ORGAN}"
+        rf"|(left(or)?right|right(or)?left|linksrechts){_ORGAN}?|lr|rl|odos|osod"
+    ),
+    Aspect.VIEW: re.compile(r"(image)?view(position|name)?|projection|projektion|ansicht"),
+    Aspect.DATE: re.compile(
+        r"(study|exam|examination|scan|image|imaging|acquisition|series|visit)?date(time)?"
+        r"|dateof(study|exam|examination|scan|visit)|(untersuchungs|aufnahme)?datum"
+    ),
+    Aspect.VISIT: re.compile(
+        rf"(visit|visite|besuch|termin|timepoint|zeitpunkt|tp|session|ses){_NUMBERED}?|(study|exam){_NUMBERED}"
+    ),
+    Aspect.IMAGE: re.compile(
+        rf"(image|img|im|picture|photo|bild|scan|file|datei|instance|sop|tile|patch)(file)?(path|{_NUMBERED})?|path"
+    ),
+    Aspect.SERIES: re.compile(rf"(series|serie)(description|{_NUMBERED})?"),
+    Aspect.SLICE: re.compile(rf"(slice|schicht|frame){_NUMBERED}?"),
+}
+
+
+def aspect_of(heading: str) -> Aspect:
+    """Return the aspect that a column is plainly named after, or `Aspect.NAME` for any other heading."""
+    plain = "".join(tokens_of(heading))
+    return next((aspect for aspect, pattern in _HEADINGS.items() if pattern.fullmatch(plain)), Aspect.NAME)
+
+
+class Group:
+    """The rows of one patient or study, and the scans of that patient or study.
+
+    Args:
+        key: the cell that names the patient or study.
+        facts: the facts of each scan, by its position.
+    """
+
+    def __init__(self, key: str, facts: Mapping[int, ScanFacts]) -> None:
+        self.facts = facts
+        self.scans = frozenset(facts)
+        self.rows: list[Row] = []
+        self._keys = [tokens for part in re.split(r"[/\\]", key) if (tokens := tokens_of(part))]
+
+    @cached_property
+    def names(self) -> dict[int, list[Words]]:
+        """The words of each scan's folders, file and description. The key is left out, so R01 shows no side."""
+        return self._without_keys(tokens_of)
+
+    @cached_property
+    def numbers(self) -> dict[int, list[tuple[str, str]]]:
+        """The numbers in each scan's names, each after the word that precedes it, as in ("visit", "2")."""
+        found: dict[int, list[tuple[str, str]]] = {}
+        for scan, names in self._without_keys(lambda name: tokens_of(scan_facts.without_dates(name))).items():
+            pairs = [pair for tokens in names for pair in zip(("", *tokens), tokens, strict=False)]
+            found[scan] = [("" if word.isdecimal() else word, token) for word, token in pairs if token.isdecimal()]
+        return found
+
+    def words_of_cell(self, cell: str) -> Words:
+        """Return a cell's words without the key, which a file's name may repeat."""
+        names = [tokens_of(part) for part in re.split(r"[/\\]", stem_of(cell))]
+        for key in self._keys:
+            names = [_without(tokens, key) for tokens in names]
+        return tuple(token for tokens in names for token in tokens)
+
+    def _without_keys(self, split: Callable[[str], Words]) -> dict[int, list[Words]]:
+        names = {scan: list(map(split, (*each.names, each.description))) for scan, each in self.facts.items()}
+        for key in self._keys:
+            for depth in range(max(map(len, names.values()))):
+                deep = [own for own in names.values() if depth < len(own)]
+                shorter = [_without(own[depth], key) for own in deep]
+                # Beside 1/2.png, the file's name in 1/1.png is no repetition of the patient 1.
+                is_everywhere = all(own[depth] != tokens for own, tokens in zip(deep, shorter, strict=True))
+                if is_everywhere or not "".join(key).isdecimal():
+                    for own, tokens in zip(deep, shorter, strict=True):
+                        own[depth] = tokens
+        return names
+
+
+@dataclass(slots=True)
+class Match:
+    """The result of comparing a column with the scans in one way.
+
+    Attributes:
+        picked: for each row's line, the scans that fit its cell. Rows are absent if the cell is blank, or if no scan of
+            their group shows the aspect.
+        blind: the groups in which no scan shows the aspect.
+        varied: the groups whose scans differ in the aspect.
+        judged: the number of groups that are not blind, and have a filled cell.
+        hits: the number of groups in which a row fits a scan.
+        narrowed: the number of groups in which a row fits some scans, but not all.
+    """
+
+    column: int
+    aspect: Aspect
+    picked: dict[int, frozenset[int]] = field(default_factory=dict)
+    blind: list[Group] = field(default_factory=list)
+    varied: list[Group] = field(default_factory=list)
+    judged: int = 0
+    hits: int = 0
+    narrowed: int = 0
+
+    @property
+    def fitting_rows(self) -> int:
+        return sum(map(bool, self.picked.values()))
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """A column of a table, in the rows that name a patient or a study.
+
+    Attributes:
+        cells: the cell of each row by its line, without the blank ones.
+    """
+
+    position: int
+    heading: str
+    cells: Mapping[int, str]
+    groups: Sequence[Group]
+
+    def by_side(self) -> Match:
+        """Compare the sides in the cells with those of the scans. A bilateral row fits every scan."""
+        sides = sides_of_scans(self.groups)
+        in_cell = cache(scan_facts.sides_in_cell)
+        match = self._compare(Aspect.SIDE, lambda _, cell: in_cell(cell), lambda _, scan: sides[scan])
+        for group in self.groups:
+            bilateral = [row.line for row in group.rows if in_cell(self.cells.get(row.line, "")) == BOTH]
+            match.picked |= dict.fromkeys(bilateral, group.scans)
+        return match
+
+    def by_view(self) -> Match:
+        """Compare the views in the cells with the one in each scan's header, or else in its innermost name."""
+
+        def of_scan(group: Group, scan: int) -> Values:
+            view = group.facts[scan].view
+            if view:
+                return scan_facts.views_among(tokens_of(view)) or frozenset({view})
+            return next(filter(None, map(scan_facts.views_among, reversed(group.names[scan]))), NOTHING)
+
+        return self._compare(Aspect.VIEW, lambda _, cell: scan_facts.views_among(tokens_of(cell)), of_scan)
+
+    def by_date(self, *, is_day_first: bool) -> Match:
+        """Compare the dates in the cells with the one in each scan's header, or else with those in its path."""
+        dates = partial(scan_facts.dates_in, is_day_first=is_day_first)
+
+        def of_scan(group: Group, scan: int) -> Values:
+            facts = group.facts[scan]
+            return dates(facts.date) or dates(" ".join(facts.names))
+
+        return self._compare(Aspect.DATE, lambda _, cell: dates(cell), of_scan)
+
+    def by_identifier(self, aspect: Aspect) -> Match:
+        """Compare the cells with the scans' UIDs."""
+        return self._compare(
+            aspect,
+            lambda _, cell: frozenset({stem_of(cell).removesuffix(".dcm")}),
+            lambda group, scan: frozenset(group.facts[scan].identifiers),
+        )
+
+    def by_words(self, aspect: Aspect) -> Match:
+        """Look for each cell's words in the scans' names, where follow_up_2 does not also count as follow_up."""
+
+        def of_cell(group: Group, cell: str) -> Values:
+            return frozenset({_joined(group.words_of_cell(cell.removesuffix(".dcm")))})
+
+        pairs = ((group, self.cells.get(row.line)) for group in self.groups for row in group.rows)
+        known = {value for group, cell in pairs if cell for value in of_cell(group, cell)}
+        longest = max(map(len, known), default=0)
+
+        def of_scan(group: Group, scan: int) -> Values:
+            *path, description = group.names[scan]
+            texts = [sum(path, ()), description, tokens_of(group.facts[scan].view)]
+            found = frozenset(value for tokens in texts for value in _longest_among(tokens, known, longest))
+            # A name that has none of the cells' words still shows that the scan is another one.
+            return found or (frozenset({"/"}) if any(path[-1:]) or description or len(path) > 2 else NOTHING)
+
+        return self._compare(aspect, of_cell, of_scan)
+
+    def by_labelled_number(self, aspect: Aspect) -> Match:
+        """Compare the cells with the number that follows the column's name in a path, as in visit2 or v2."""
+        heading = "".join(tokens_of(self.heading))
+
+        @cache
+        def is_label(word: str) -> bool:
+            if not word or aspect is Aspect.NAME:
+                # image_quality and slice_count do not number what image2 and slice2 do.
+                return bool(word and re.fullmatch(rf"{re.escape(word)}({_NUMBERED}|coord|position)?", heading))
+            return heading.startswith(word) or aspect_of(word) is aspect
+
+        def of_scan(group: Group, scan: int) -> Values:
+            if aspect is Aspect.SERIES and group.facts[scan].series_number:
+                return frozenset({written_class(group.facts[scan].series_number)})
+            return frozenset(number for word, number in group.numbers[scan] if is_label(word))
+
+        return self._compare(aspect, lambda _, cell: numbers_in(cell), of_scan)
+
+    def by_each_number(self, aspect: Aspect) -> Iterator[Match]:
+        """Compare the cells with the last number of the paths, with the one before it, and so on.
+
+        A number is passed over if the path calls it something else, as slice2 does for a column of visits.
+        """
+
+        def of_scan(place: int, group: Group, scan: int) -> Values:
+            numbers = group.numbers[scan][::-1][place : place + 1]
+            return frozenset(number for word, number in numbers if aspect_of(word) in (aspect, Aspect.NAME))
+
+        most = max(len(numbers) for group in self.groups for numbers in group.numbers.values())
+        for place in range(min(most, _MOST_NUMBERS_IN_PATH)):
+            yield self._compare(aspect, lambda _, cell: numbers_in(cell), partial(of_scan, place))
+
+    def _compare(
+        self, aspect: Aspect, of_cell: Callable[[Group, str], Values], of_scan: Callable[[Group, int], Values]
+    ) -> Match:
+        match = Match(self.position, aspect)
+        for group in self.groups:
+            shown = {scan: of_scan(group, scan) for scan in group.scans}
+            by_value = defaultdict(set)
+            for scan, values in shown.items():
+                for value in values:
+                    by_value[value].add(scan)
+            if not by_value:
+                match.blind.append(group)
+                continue
+            if len(set(shown.values())) > 1:
+                match.varied.append(group)
+            picked = {}
+            for line in (row.line for row in group.rows if row.line in self.cells):
+                values = of_cell(group, self.cells[line])
+                picked[line] = frozenset(scan for value in values for scan in by_value.get(value, ()))
+            match.picked |= picked
+            match.judged += bool(picked)
+            match.hits += any(picked.values())
+            match.narrowed += any(0 < len(scans) < len(group.scans) for scans in picked.values())
+        return match
+
+
+def sides_of_scans(groups: Sequence[Group]) -> dict[int, Values]:
+    """Return each scan's side: that of its header, or else of its description or path.
+
+    A letter in a name counts only if the scans then have both sides, because L1 and L2 may also be lesions.
+    """
+
+    def sides(*, with_letters: bool) -> dict[int, Values]:
+        return {
+            scan: scan_facts.sides_in_cell(facts.side)
+            or scan_facts.side_in_names(group.names[scan], with_letters=with_letters)
+            for group in groups
+            for scan, facts in group.facts.items()
+        }
+
+    found = sides(with_letters=True)
+    return found if NOTHING.union(*found.values()) == BOTH else sides(with_letters=False)
+
+
+def numbers_in(cell: str) -> Values:
+    """Return the numbers of a cell such as 3, V3, 3;5 or the range 3-7, and none for any other text."""
+    text = written_class(cell) if re.fullmatch(r"\d+[.,]0+", cell) else cell
+    if not _NUMBERS.fullmatch(text):
+        return NOTHING
+    numbers: set[int] = set()
+    for first, last in re.findall(r"(\d{1,18})(?: ?- ?(\d{1,18}))?", text):
+        numbers.update(range(int(first), int(last or first) + 1)[:_LONGEST_RANGE])
+    return frozenset(map(str, numbers))
+
+
+def _without(tokens: Words, key: Words) -> Words:
+    for start in range(len(tokens)):
+        if tokens[start : start + len(key)] == key:
+            return tokens[:start] + tokens[start + len(key) :]
+    return tokens
+
+
+def _joined(tokens: Words) -> str:
+    """Join words so that follow-up equals followup, while 1_12 differs from 11_2."""
+    return "".join(f"{token}." if token.isdecimal() else token for token in tokens)
+
+
+def _longest_among(tokens: Words, known: Collection[str], longest: int) -> Iterator[str]:
+    """Yield the `known` texts that successive `tokens` spell, except those within a longer one."""
+    covered = 0
+    for start in range(len(tokens)):
+        found = None
+        for end in range(start + 1, len(tokens) + 1):
+            text = _joined(tokens[start:end])
+            if len(text) > longest:
+                break
+            if text in known and end > covered:
+                found = text
+                covered = end
+        if found:
+            yield found

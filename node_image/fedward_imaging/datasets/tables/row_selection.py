@@ -1,0 +1,388 @@
+"""Decide which scans a row describes. The DICOM import and plain folders share this rule.
+
+A row describes all scans of its patient or study, unless another column selects among them. A column does if
+
+- its cells are sides or views, and the scans' headers or paths show these;
+- it is named like a study's date, a visit, a series, an image or a slice, and fits a scan. A column that is only
+  called date, or whose numbers have no label in the paths, must fit one for at least half of the patients;
+- it has any other name, and its dates or words tell apart the scans of nearly every patient. Bare numbers never do,
+  because a grade or a reader's number would fit P01_1.png and P01_2.png just as well.
+
+If a column seems meant to select and cannot, its rows describe all scans, and the caller must say so.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.refusals import ExplainedError, setting
+from fedward_imaging.datasets.tables import columns, scan_facts
+from fedward_imaging.datasets.tables.column_matching import (
+    Aspect,
+    Column,
+    Group,
+    Match,
+    aspect_of,
+    numbers_in,
+    sides_of_scans,
+)
+from fedward_imaging.datasets.tables.scan_facts import BOTH, NOTHING, ScanFacts, tokens_of
+from fedward_imaging.datasets.tables.table import Row, Table
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.reasons import Reason
+from fedward_protocol.text import listed
+
+FIELD = "selectingColumns"
+
+_NEARLY_ALL = 0.9
+_OF_PERSON = re.compile("handed|dominan|händig|haendig|preferred|writing")
+"""Matches the heading of a column whose left and right describe the person, and not a scan."""
+_BLANK = re.compile(r"|n/?a|nan|<na>|null|none|keine?|-+|#n/?[a-z]", re.IGNORECASE)
+_SHORT_NUMBER = re.compile(r"-?\d{1,3}([.,]\d+)?")
+_MOST_SIDE_CODES = 3
+_ANY_DATE = ("date", "datum")
+_SAMPLED_GROUPS = 100
+
+
+class NamedRow(NamedTuple):
+    """A row, the cell in which it names a patient or a study, and the positions of all their scans."""
+
+    row: Row
+    key: str
+    scans: frozenset[int]
+
+
+@dataclass(slots=True)
+class RowSelection:
+    """The scans that the rows of a table describe.
+
+    Attributes:
+        scans: for each row's line, the positions of its scans.
+        columns: the positions of the columns that select, each with what it selects by.
+        doubts: for each column that seems meant to select, the lines of the rows in which it cannot.
+        other_side: for the column of a target such as glaucoma_left, the scans of the other side.
+        named: the rows with their scans before the selection.
+    """
+
+    scans: dict[int, frozenset[int]]
+    columns: dict[int, Aspect] = field(default_factory=dict)
+    doubts: dict[int, set[int]] = field(default_factory=lambda: defaultdict(set))
+    other_side: dict[int, frozenset[int]] = field(default_factory=dict)
+    named: Sequence[NamedRow] = ()
+
+    @property
+    def unselected(self) -> frozenset[int]:
+        """The scans whose patient or study has a row, but that no row describes."""
+        named = frozenset().union(*{each.scans for each in self.named})
+        return named.difference(*self.scans.values())
+
+
+class UnclearSelectionError(ExplainedError):
+    """A column selects among scans, but it is unclear which. Unlike `site_remedy`, `remedy` needs no dataset.json."""
+
+    def __init__(self, table: Table, positions: Sequence[int], detail: str, remedy: str) -> None:
+        names = [table.columns[position] for position in positions]
+        cause = f"{table.title} has a column that {detail}"
+        explanation = f"the column {quoted(names)} of {table.path.name} {detail}"
+        ignoring = f"if it selects no scans, add {declaration(names[-1:], selects=False)} to dataset.json"
+        super().__init__(Reason.DATASET_FORMAT_UNKNOWN, cause, explanation, remedy, f"{remedy}; {ignoring}")
+
+
+def select_scans(
+    table: Table,
+    named: Sequence[NamedRow],
+    facts_of: Callable[[int], ScanFacts],
+    keys: Collection[int | None],
+    targets: Collection[int],
+    description: Description,
+) -> RowSelection:
+    """Narrow the scans that each row names to those that it describes.
+
+    Args:
+        table: the table of labels.
+        named: the rows that name a patient or a study. A row that names a file needs no selection.
+        facts_of: returns the facts of the scan at a position.
+        keys: the positions of the columns that name the patient, the study or the split.
+        targets: the positions of the columns of classes.
+        description: the parsed dataset.json, which may say which columns select.
+
+    Raises:
+        UnclearSelectionError: a column has codes for the sides, or fits the scans in two ways.
+    """
+    groups: dict[frozenset[int], Group] = {}
+    for row, key, scans in named:
+        if scans not in groups:
+            groups[scans] = Group(key, {scan: facts_of(scan) for scan in scans})
+        groups[scans].rows.append(row)
+    selection = RowSelection({row.line: scans for row, _, scans in named}, named=named)
+    if groups:
+        _Rule(table, list(groups.values()), targets, description).narrow(selection, keys)
+    return selection
+
+
+def differing_columns(
+    table: Table, rows: Sequence[Row], keys: Collection[int | None], targets: Collection[int]
+) -> list[str]:
+    """Return the names of the columns in which contradictory rows differ, apart from their keys and classes.
+
+    Such rows may describe different scans, so nobody may be advised to delete one. If any of the columns looks like
+    one that selects, only those are returned.
+    """
+    likely = []
+    others = []
+    for column, name in enumerate(table.columns):
+        cells = {class_name(row.cells[column]) for row in rows}
+        if column in keys or len(cells) < 2:
+            continue
+        if aspect_of(name) is not Aspect.NAME or all(map(scan_facts.sides_in_cell, cells)):
+            likely.append(name or f"column {column + 1}")
+        elif column not in targets:
+            others.append(name or f"column {column + 1}")
+    return likely or others
+
+
+def declaration(names: Iterable[str], *, selects: bool) -> str:
+    """Return the line of dataset.json that says whether these columns select among a patient's scans."""
+    return setting(FIELD, dict.fromkeys(names, selects))
+
+
+def quoted(names: Iterable[str], conjunction: str = "or") -> str:
+    """List the names of columns for a message."""
+    return listed((f'"{name}"' for name in names), separator=f" {conjunction} ")
+
+
+@dataclass(frozen=True, slots=True)
+class _Rule:
+    table: Table
+    groups: Sequence[Group]
+    targets: Collection[int]
+    description: Description
+
+    def narrow(self, selection: RowSelection, keys: Collection[int | None]) -> None:
+        others = [self._column(position) for position in range(len(self.table.columns)) if position not in keys]
+        candidates = {column.position: column for column in others if self._may_select(column)}
+        # Several columns can hold sides or dates, but only one of them is the scan's.
+        rivals: dict[Aspect | int, list[Match]] = defaultdict(list)
+        for column in candidates.values():
+            for match in self._matches(column):
+                is_shared = match.aspect in (Aspect.SIDE, Aspect.VIEW, Aspect.DATE)
+                rivals[match.aspect if is_shared else column.position].append(match)
+        chosen = [self._best(matches, candidates) for matches in rivals.values()]
+        for match in chosen:
+            self._apply(match, candidates[match.column], selection)
+        self._narrow_sided_targets(selection)
+        # Nothing is left to doubt in a row that other columns have narrowed to one scan.
+        wide = {line for line, scans in selection.scans.items() if len(scans) > 1}
+        used = {match.column for match in chosen}
+        for column in candidates.values():
+            aspect = Aspect.SIDE if self._holds_sides(column) else aspect_of(column.heading)
+            if column.position not in used and aspect not in rivals and self._is_meant(column, aspect):
+                unsettled = (group for group in self.groups if self._is_unsettled(column, aspect, group))
+                lines = {row.line for group in unsettled for row in group.rows}
+                selection.doubts[column.position] |= lines & wide if chosen else lines
+        selection.doubts = {column: lines for column, lines in selection.doubts.items() if lines}
+
+    def _column(self, position: int) -> Column:
+        heading = self.table.columns[position]
+        meanings = self.description.cell_values.get(class_name(heading), {}) if heading else {}
+        cells = {row.line: row.cells[position] for group in self.groups for row in group.rows}
+        if meanings:
+            cells = {line: meanings.get(class_name(cell), cell) for line, cell in cells.items()}
+        filled = {line: cell for line, cell in cells.items() if not _BLANK.fullmatch(cell)}
+        return Column(position, heading, filled, self.groups)
+
+    def _declared(self, column: Column) -> bool | None:
+        return self.description.selecting_columns.get(class_name(column.heading))
+
+    def _may_select(self, column: Column) -> bool:
+        if not column.cells or self._declared(column) is False:
+            return False
+        if self._rank(column):
+            return True
+        # The only target says what a scan shows, such as the side of a stroke.
+        return set(self.targets) != {column.position} and not _OF_PERSON.search(class_name(column.heading))
+
+    def _rank(self, column: Column) -> int:
+        """Return how surely a column is meant to select: by declaration, by name, or as a patient's rows differ."""
+        if self._declared(column):
+            return 3
+        if aspect_of(column.heading) is not Aspect.NAME:
+            return 2
+        return int(any(len(_cells_of(column, group)) > 1 for group in self.groups))
+
+    def _is_meant(self, column: Column, aspect: Aspect) -> bool:
+        return aspect is not Aspect.NAME or bool(self._declared(column))
+
+    def _holds_sides(self, column: Column) -> bool:
+        cells = list(column.cells.values())
+        sides = {cell: scan_facts.sides_in_cell(cell) for cell in set(cells)}
+        share = sum(bool(sides[cell]) for cell in cells) / len(cells)
+        if aspect_of(column.heading) is Aspect.SIDE or self._declared(column):
+            return share >= 0.5
+        # A column with only L and B, or only R, may hold any code.
+        has_words = any(scan_facts.sides_among(tokens_of(cell)) for cell in sides)
+        return share >= _NEARLY_ALL and (has_words or {scan_facts.LEFT, scan_facts.RIGHT} <= set(sides.values()))
+
+    def _matches(self, column: Column) -> list[Match]:
+        """Return the ways in which a column selects."""
+        aspect = aspect_of(column.heading)
+        cells = set(column.cells.values())
+        by_vocabulary = []
+        if self._holds_sides(column):
+            by_vocabulary.append(column.by_side())
+        elif aspect is Aspect.SIDE:
+            self._refuse_codes(column)
+        if all(scan_facts.views_among(tokens_of(cell)) for cell in cells):
+            match = column.by_view()
+            by_vocabulary += [match] if aspect is Aspect.VIEW or self._fits(column, match) else []
+        if by_vocabulary:
+            return [match for match in by_vocabulary if match.judged]
+        if 2 * sum(bool(scan_facts.dates_in(cell, is_day_first=True)) for cell in cells) > len(cells):
+            by_date = [column.by_date(is_day_first=each) for each in self._date_orders(cells)]
+            if found := [match for match in by_date if self._fits(column, match)]:
+                return found
+        if not self._is_meant(column, aspect) and not self._may_fit_names(column):
+            return []
+        for matches in self._by_names(column, aspect):
+            if found := [match for match in matches if self._fits(column, match)]:
+                return found
+        return []
+
+    def _may_fit_names(self, column: Column) -> bool:
+        """Return whether a column such as age or sex fits any scan in a sample of the patients with several scans."""
+        groups = [group for group in self.groups if len(group.scans) > 1 and _cells_of(column, group)]
+        sample = replace(column, groups=groups[:: 1 + len(groups) // _SAMPLED_GROUPS])
+        return bool(groups) and any(match.hits for each in self._by_names(sample, Aspect.NAME) for match in each)
+
+    @staticmethod
+    def _date_orders(cells: Collection[str]) -> list[bool]:
+        """Return whether the day comes first: both answers, unless a cell such as 25/01/2024 decides."""
+        pairs = [match.groups() for cell in cells if (match := re.match(r"(\d\d?)[-/](\d\d?)[-/]", cell))]
+        orders = [order for order in (True, False) if all(int(pair[order]) <= 12 for pair in pairs)]
+        return orders or [True, False]
+
+    def _by_names(self, column: Column, aspect: Aspect) -> Iterator[Iterable[Match]]:
+        """Yield the ways to compare a column with the scans' names, the most trustworthy first."""
+        cells = set(column.cells.values())
+        kind = aspect if aspect in (Aspect.VISIT, Aspect.IMAGE, Aspect.SERIES, Aspect.SLICE) else Aspect.NAME
+        are_numbers = all(map(numbers_in, cells))
+        if any(facts.identifiers for facts in self.groups[0].facts.values()):
+            yield [column.by_identifier(kind)]
+        if are_numbers:
+            labelled = column.by_labelled_number(kind)
+            yield [labelled]
+            if labelled.judged and all(cell[0].isdecimal() for cell in cells):
+                return
+        if not any(map(_SHORT_NUMBER.fullmatch, cells)) or not (are_numbers or kind is Aspect.NAME):
+            yield [column.by_words(kind)]
+        if are_numbers and self._is_meant(column, aspect):
+            matches = column.by_each_number(kind)
+            # Any small number fits some of the paths by chance.
+            likely = (match for match in matches if match.narrowed and 2 * match.hits >= match.judged)
+            yield (match for match in likely if not self._divides_study(match))
+
+    def _divides_study(self, match: Match) -> bool:
+        """Return whether a column of visits would fit only some scans of a study, as a series' folder number does."""
+        for group in self.groups if match.aspect is Aspect.VISIT else ():
+            for scans in (match.picked.get(row.line, ()) for row in group.rows):
+                studies = {group.facts[scan].study for scan in scans} - {""}
+                if any(group.facts[scan].study in studies for scan in group.scans.difference(scans)):
+                    return True
+        return False
+
+    def _fits(self, column: Column, match: Match) -> bool:
+        """Return whether a column fits the scans too well for a coincidence."""
+        if class_name(column.heading) in _ANY_DATE and not self._declared(column):
+            return 2 * match.hits >= match.judged > 0  # it may be that of a biopsy, which some had on the same day
+        if self._is_meant(column, aspect_of(column.heading)):
+            return match.hits > 0
+        several = sum(len(group.scans) > 1 and bool(_cells_of(column, group)) for group in self.groups)
+        is_telling = 2 * match.narrowed >= several or self._rank(column) > 0
+        return match.narrowed > 0 and is_telling and match.hits >= _NEARLY_ALL * match.judged
+
+    def _refuse_codes(self, column: Column) -> None:
+        """Refuse sides such as 1 and 2 if it matters, because studies differ in which of them is left."""
+        cells = set(map(class_name, column.cells.values()))
+        if len(cells) > _MOST_SIDE_CODES or max(map(len, cells)) > 2:
+            return
+        if NOTHING.union(*sides_of_scans(self.groups).values()) == BOTH:
+            detail = "seems to give the side of a scan, but in unknown codes"
+            raise UnclearSelectionError(self.table, [column.position], detail, "write left, right or both in its cells")
+
+    def _best(self, matches: Sequence[Match], candidates: Mapping[int, Column]) -> Match:
+        def merit(match: Match) -> tuple[int, int]:
+            # Any side fits a patient with scans of both, so that is no evidence.
+            return self._rank(candidates[match.column]), 0 if match.aspect is Aspect.SIDE else match.fitting_rows
+
+        best, *others = sorted(matches, key=merit, reverse=True)
+        for other in others:
+            if merit(other) == merit(best) and other.picked != best.picked:
+                positions = sorted({best.column, other.column})
+                remedy = 'write dates as 2024-01-31, or give each row\'s file in a column "image"'
+                if len(positions) > 1:
+                    remedy = f'name the column that describes the scans "{best.aspect}"'
+                raise UnclearSelectionError(self.table, positions, "selects scans, but fits them in two ways", remedy)
+        return best
+
+    def _apply(self, match: Match, column: Column, selection: RowSelection) -> None:
+        picked = dict(match.picked)
+        is_declared = bool(self._declared(column))
+        is_usually_shown = is_declared or 2 * len(match.blind) < len(self.groups)
+        for group in match.blind:
+            if self._is_unsettled(column, match.aspect, group):
+                lines = {row.line for row in group.rows if row.line in column.cells} - picked.keys()
+                if is_usually_shown:
+                    picked |= dict.fromkeys(lines, frozenset())
+                else:
+                    selection.doubts[column.position] |= lines
+        for group in () if is_declared else match.varied:
+            blank = [row for row in group.rows if row.line not in column.cells and self._has_class(row)]
+            selection.doubts[column.position].update(row.line for row in blank)
+        for line, scans in picked.items():
+            selection.scans[line] &= scans
+        if any(picked.get(row.line, group.scans) != group.scans for group in self.groups for row in group.rows):
+            selection.columns.setdefault(column.position, match.aspect)
+
+    def _is_unsettled(self, column: Column, aspect: Aspect, group: Group) -> bool:
+        """Return whether a scan could get a wrong class if the column is ignored in a group's rows."""
+        cells = _cells_of(column, group)
+        if not cells or not any(map(self._has_class, group.rows)):
+            return False
+        if len(cells) > 1:
+            return len({tuple(class_name(row.cells[each]) for each in self.targets) for row in group.rows}) > 1
+        if aspect is Aspect.SIDE and scan_facts.sides_in_cell(min(cells)) == BOTH:
+            return False
+        if aspect in (Aspect.DATE, Aspect.VISIT):
+            return len({facts.study or scan for scan, facts in group.facts.items()}) > 1
+        return len(group.scans) > 1
+
+    def _has_class(self, row: Row) -> bool:
+        return any(columns.class_in(row.cells[column]) for column in self.targets)
+
+    def _narrow_sided_targets(self, selection: RowSelection) -> None:
+        """Keep a target such as glaucoma_left from the right eye, if the table also has glaucoma_right."""
+        headings = [_split_side(heading) for heading in self.table.columns]
+        for target in self.targets:
+            side, rest = headings[target]
+            is_ignored = self.description.selecting_columns.get(class_name(self.table.columns[target])) is False
+            if side and (BOTH - side, rest) in headings and not is_ignored:
+                sides = sides_of_scans(self.groups)
+                if others := frozenset(scan for scan, own in sides.items() if own == BOTH - side):
+                    selection.other_side[target] = others
+                    selection.columns.setdefault(target, Aspect.SIDE)
+
+
+def _cells_of(column: Column, group: Group) -> set[str]:
+    return {class_name(column.cells[row.line]) for row in group.rows if row.line in column.cells}
+
+
+def _split_side(heading: str) -> tuple[frozenset[str], tuple[str, ...]]:
+    """Return the one side in a column's name, if any, and the name's other words."""
+    tokens = tokens_of(heading)
+    rest = tuple(token for token in tokens if not scan_facts.side_in_names([(token,)], with_letters=True))
+    return scan_facts.side_in_names([tokens], with_letters=True), rest

@@ -1,0 +1,134 @@
+"""A row of a hospital's table labels only the imported scans that its other columns select."""
+
+import csv
+import shutil
+import sqlite3
+from contextlib import closing
+
+import numpy as np
+import pytest
+from hack.dicom_files import write_series
+
+SCANS = {
+    "LCC": ("L", "CC", "20200201"),
+    "LMLO": ("L", "MLO", "20200201"),
+    "RCC": ("R", "CC", "20200201"),
+    "later": ("R", "CC", "20210304"),
+}
+
+
+def mammograms(source, name="{number}", **attributes):
+    """Write the four `SCANS` of one patient, with paths that show nothing unless `name` does."""
+    for number, (side, view, date) in enumerate(SCANS.values(), 1):
+        values = np.random.default_rng(number).integers(0, 200, (8, 8, 1))
+        header = {"ImageLaterality": side, "ViewPosition": view, "StudyDate": date, "StudyInstanceUID": f"1.2.{date}"}
+        header |= {"SeriesNumber": number, "SeriesInstanceUID": f"1.3.{number}", "AccessionNumber": f"A{date}"}
+        folder = source / name.format(number=number, side=side)
+        write_series(folder, values, modality="MG", PatientID="P1", **header | attributes)
+
+
+@pytest.fixture
+def join(run, tmp_path):
+    def join(header, *rows, name="clinic.csv", target="dx", **options):
+        (tmp_path / name).write_text("\n".join([f"patient_id,{header}", *(f"P1,{row}" for row in rows)]))
+        return run("--labels", tmp_path / name, "--target", target, "--workers", 1, **options)
+
+    return join
+
+
+@pytest.fixture
+def classes(tmp_path, out):
+    def rows(path):
+        return list(csv.DictReader(path.read_text(encoding="utf-8-sig").splitlines())) if path.exists() else []
+
+    def classes(target="dx"):
+        """Return the classes in the order of `SCANS`. A hyphen stands for none."""
+        given = {row["case"]: row[target] for row in rows(out / "labels.csv")}
+        [mapping] = (tmp_path / "state").rglob("mapping.csv")
+        return "".join(
+            given.get(row["case"]) or "-" for row in sorted(rows(mapping), key=lambda row: row["series_uids"])
+        )
+
+    return classes
+
+
+def forget(tmp_path, *settings):
+    """Remove what releases up to 0.10 did not store."""
+    [records] = (tmp_path / "state").rglob("records.db")
+    with closing(sqlite3.connect(records, isolation_level=None)) as database:
+        database.executemany("DELETE FROM settings WHERE name = ?", [[name] for name in settings])
+
+
+@pytest.mark.parametrize(
+    ("header", "rows", "expected"),
+    [
+        ("LeftRight", ["L,a"], "aa--"),
+        ("Seite", ["links,a", "rechts,b"], "aabb"),
+        ("side,view", ["L,MLO,a", "both,CC,b"], "babb"),
+        ("side,accession_number", ["R,A20200201,a"], "--a-"),
+        ("study_date", ["01.02.2020,a", "04.03.2021,b"], "aaab"),
+        ("SeriesInstanceUID", ["1.3.2,a", "1.3.4,b"], "-a-b"),
+        ("StudyInstanceUID", ["1.2.20210304,a"], "---a"),
+        ("series_number", ["3,a"], "--a-"),
+    ],
+)
+def test_a_column_selects_by_the_header(join, classes, source, header, rows, expected):
+    mammograms(source)
+    printed = join(f"{header},dx", *rows)
+    assert classes() == expected
+    assert f'the column "{header.split(",")[0]}" selects' in printed
+
+
+def test_a_folder_gives_the_side_that_the_header_lacks(join, classes, source):
+    mammograms(source, "{side}/{number}", ImageLaterality=None)
+    join("side,dx", "right,a")
+    assert classes() == "--aa"
+
+
+def test_a_side_that_no_scan_shows_is_reported(join, classes, source):
+    mammograms(source, ImageLaterality=None)
+    assert 'its "side" is blank, or the DICOM files do not show it' in join("side,dx", "L,a")
+    printed = join("side,dx", "L,a", "R,b", code=1)
+    assert ('also differ in "side"' in printed, "keep one" in printed, classes()) == (True, False, "----")
+
+
+def test_the_number_of_a_series_folder_is_no_visit(join, classes, source):
+    mammograms(source)
+    assert 'also differ in "visit"' in join("visit,dx", "1,a", "2,b", code=1)
+    assert classes() == "----"
+
+
+def test_a_corrected_side_moves_the_class_and_another_table_adds_to_it(join, classes, source):
+    mammograms(source)
+    join("side,dx", "L,a")
+    join("side,dx", "R,a")
+    assert classes() == "--aa"
+    shutil.rmtree(source / "1")
+    join("side,dx", "L,a", name="more.csv")
+    assert classes() == "aaaa"
+
+
+def test_importing_again_corrects_the_classes_of_an_earlier_release(join, classes, source, tmp_path):
+    mammograms(source)
+    join("dx", "a", name="then.csv")
+    forget(tmp_path, "headers", "origins")
+    assert "note (2): the table replaces a cell" in join("side,dx", "L,a")
+    assert classes() == "aa--"
+
+
+def test_scans_whose_side_an_earlier_release_did_not_keep_get_no_class(join, run, classes, source, tmp_path):
+    mammograms(source)
+    run("--workers", 1)
+    forget(tmp_path, "headers")
+    write_series(tmp_path / "other", np.ones((8, 8, 1)), modality="MG", PatientID="P2", SeriesInstanceUID="1.4")
+    assert "add their files to the source" in join("side,dx", "L,a", source=tmp_path / "other", code=1)
+    assert classes() == "-----"
+
+
+def test_a_column_for_each_class_or_side_is_imported(join, classes, source):
+    mammograms(source)
+    join("side,a,b", "L,1,0", "R,0,1", target="dx=a,b")
+    assert classes() == "aabb"
+    join("cancer_left,cancer_right", "1,0", target="cancer_left")
+    assert classes("cancer_left") == "11--"
+    assert "give only the column" in join("dx", "a", target="dx=a,b", code=2)

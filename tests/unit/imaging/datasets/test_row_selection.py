@@ -1,0 +1,217 @@
+"""A row describes all scans of its patient or study, unless another column selects among them."""
+
+import json
+
+import pytest
+from tests.unit.imaging.datasets.classified_sites import pictures, table
+from tests.unit.imaging.datasets.sites import declare
+
+from fedward_cli.data.split import split_dataset
+from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.refusals import explain
+from fedward_protocol.reasons import RefusedError
+
+PATIENTS = ("P01", "P02", "P03")
+EYES = ("{}_left", "{}_right")
+VIEWS = ("{}_L_CC", "{}_L_MLO", "{}_R_CC", "{}_R_MLO")
+NUMBERED = ("{}_1", "{}_2")
+DATED = ("{}/2020-02-01/a", "{}/2021-03-04/a")
+
+
+def study(root, files, header, *rows, patients=PATIENTS):
+    """Give each patient the same `files` and the same `rows`."""
+    pictures(root, [f"{file.format(patient)}.png" for patient in patients for file in files])
+    lines = [f"{patient},{row.format(patient)}" for patient in patients for row in rows]
+    return table(root, "\n".join([f"patient,{header},dx", *lines]))
+
+
+def read(root, files, patients=PATIENTS, target="dx"):
+    """Return the classes of the `files`, which must be the same for every patient. A hyphen stands for none."""
+    cases = find_classified(root, {target: ()}).cases
+    found = {case.files[0].relative_to(root).as_posix(): case.classes.get(target, "-") for case in cases}
+    [classes] = {"".join(found[f"{file.format(patient)}.png"] for file in files) for patient in patients}
+    return classes
+
+
+def warnings(root):
+    return [(each.code, each.setting) for each in find_classified(root, {"dx": ()}).notices]
+
+
+def refusal(root):
+    with pytest.raises(RefusedError) as refused:
+        find_classified(root, {"dx": ()})
+    return refused.value
+
+
+SELECTING = {
+    "one eye": (EYES, "eye", ["left,a"], "a-"),
+    "each eye": (EYES, "eye", ["Left eye,a", "R,b"], "ab"),
+    "Latin": (("{}_OS", "{}_OD"), "eye", ["OD,a"], "-a"),
+    "Latin cells": (EYES, "laterality", ["O.S.,a", "od,b"], "ab"),
+    "German": (("{}-L", "{}-R"), "Seite", ["rechts,a"], "-a"),
+    "German files": (("{}_links", "{}_rechts"), "Auge", ["li.,a"], "a-"),
+    "any heading": (EYES, "Lokalisation", ["right,a"], "-a"),
+    "inner folder": (("{}/left/x", "{}/right/x"), "side", ["L,a"], "a-"),
+    "outer folder": (("OS/{}", "OD/{}"), "side", ["left,a", "right,b"], "ab"),
+    "capitals": (("{}_LeftEye", "{}_RightEye"), "side", ["R,a"], "-a"),
+    "no side": ((*EYES, "{}_overview"), "eye", ["left,a"], "a--"),
+    "two sides": (EYES, "eye,dominant_eye", ["left,right,a"], "a-"),
+    "side": (VIEWS, "LeftRight", ["R,a"], "--aa"),
+    "view": (VIEWS, "view", ["MLO,a"], "-a-a"),
+    "side and view": (VIEWS, "left or right breast,image view", ["LEFT,CC,a", "RIGHT,MLO,b"], "a--b"),
+    "in one cell": (("{}_LCC", "{}_LMLO", "{}_RCC", "{}_RMLO"), "view", ["L-MLO,a", "RCC,b"], "-ab-"),
+    "frontal": (("{}_PA", "{}_lat"), "projection", ["frontal,a"], "a-"),
+    "other views": (("{}_macula", "{}_disc"), "view", ["Disc,a"], "-a"),
+    "named visits": (("{}_followup", "{}_follow_up_2"), "visit", ["follow-up,a", "Follow up 2,b"], "ab"),
+    "one visit": (("{}/baseline/x", "{}/later/x"), "timepoint", ["baseline,a"], "a-"),
+    "numbered visit": (("{}_v1_2", "{}_v2_1"), "visit", ["2,a"], "-a"),
+    "lettered visit": (NUMBERED, "visit", ["V1,a", "V2,b"], "ab"),
+    "visit and side": (("{}_1_L", "{}_1_R", "{}_2_L", "{}_2_R"), "visit,eye", ["1,L,a", "2.0,R,b"], "a--b"),
+    "date": (DATED, "date", ["04.03.2021,a"], "-a"),
+    "month first": (DATED, "study_date", ["2/1/2020,a", "3/4/2021,b"], "ab"),
+    "day first": (DATED, "exam date", ["01/02/20,a", "04/03/21,b"], "ab"),
+    "month's name": (("{}_20200201", "{}_20210304"), "Datum", ["1-Feb-2020,a", "2021-03-04 10:15,b"], "ab"),
+    "image": (NUMBERED, "image", ["1,a", "2,b"], "ab"),
+    "file": (("{}/1", "{}/2"), "file", ["2.png,a"], "-a"),
+    "slices": (("{}_s009", "{}_s010", "{}_s011"), "slice", ["9-10,a", "11,b"], "aab"),
+    "any word": (("{}_arterial", "{}_venous"), "contrast", ["venous,a"], "-a"),
+    "any label": (("{}_lesion1", "{}_lesion2"), "lesion_no", ["1,a", "2,b"], "ab"),
+}
+
+
+@pytest.mark.parametrize("name", SELECTING)
+def test_a_row_labels_only_the_scans_that_a_column_selects(tmp_path, name):
+    files, header, rows, expected = SELECTING[name]
+    study(tmp_path, files, header, *rows)
+    folder = find_classified(tmp_path, {"dx": ()})
+    assert read(tmp_path, files) == expected
+    assert f'"{header.split(",")[0]}"' in folder.sources["classes"]
+    assert [each.count for each in folder.notices] == [len(PATIENTS) * expected.count("-")] * ("-" in expected)
+    assert {case.patient for case in folder.cases} == set(PATIENTS)
+
+
+UNSELECTING = {
+    "age": (EYES, "age", ["51,a"]),
+    "handedness": (EYES, "handedness", ["left,a"]),
+    "dominant eye": (EYES, "dominant_eye", ["right,a"]),
+    "a code": (EYES, "risk", ["L,a"]),
+    "a vertebra": (EYES, "level", ["L4,a"]),
+    "a grade": (NUMBERED, "grade", ["2,a"]),
+    "a count": (("{}_image1", "{}_image2"), "image_count", ["2,a"]),
+    "a birthday": (DATED, "born", ["1960-02-01,a"]),
+    "one scan": (("{}",), "side", ["left,a"]),
+    "rows that agree": (NUMBERED, "side", ["left,a", "right,a"]),
+    **{word: (EYES, "eye", [f"{word},a"]) for word in ("both", "OU", "B", "bilateral", "beidseits", "L+R")},
+}
+
+
+@pytest.mark.parametrize("name", UNSELECTING)
+def test_other_rows_label_all_scans_of_their_patient(tmp_path, name):
+    files, header, rows = UNSELECTING[name]
+    study(tmp_path, files, header, *rows)
+    assert (read(tmp_path, files), warnings(tmp_path)) == ("a" * len(files), [])
+
+
+@pytest.mark.parametrize(
+    ("files", "header", "cell"),
+    [
+        (("{}_a", "{}_b"), "eye", "left"),
+        (("{}_L1", "{}_L2"), "side", "R"),
+        (("{}_slice1", "{}_slice2"), "visit", "1"),
+        (DATED, "date", "2019-12-24"),
+    ],
+)
+def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, cell):
+    study(tmp_path, files, header, f"{cell},a")
+    assert read(tmp_path, files) == "aa"
+    assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{header}": false}}')]
+    declare(tmp_path, selectingColumns={header: False})
+    assert (read(tmp_path, files), warnings(tmp_path)) == ("aa", [])
+
+
+def test_blank_unknown_and_missing_sides_are_shown(tmp_path):
+    pictures(tmp_path, [*(f"P{n}_{side}.png" for n in (1, 2, 3) for side in "LR"), "P4_R.png", "P5_a.png", "P5_b.png"])
+    table(tmp_path, "patient,eye,dx\nP1,L,a\nP2,,b\nP3,unknown,a\nP4,L,a\nP5,L,a\n")
+    folder = find_classified(tmp_path, {"dx": ()})
+    assert {case.name for case in folder.cases if case.classes} == {"P1_L", "P2_L", "P2_R"}
+    assert [each.cases for each in folder.notices] == [
+        ("P1_R", "P3_L", "P3_R", "P4_R", "P5_a", "P5_b"),
+        ("P3_L", "P3_R", "P4_R", "P5_a", "P5_b"),
+        ("P2_L", "P2_R"),
+    ]
+
+
+@pytest.mark.parametrize("patients", [("R01", "L02", "R03"), ("1", "2", "3")])
+@pytest.mark.parametrize(("files", "header", "cell"), [(("{}_L", "{}_R"), "eye", "R"), (("{}/1", "{}/2"), "image", 2)])
+def test_a_patients_name_is_neither_a_side_nor_an_images_number(tmp_path, patients, files, header, cell):
+    study(tmp_path, files, header, f"{cell},a", patients=patients)
+    declare(tmp_path, patientFolder=files[0].count("/"))
+    assert read(tmp_path, files, patients) == "-a"
+
+
+def test_the_warnings_line_makes_a_row_label_all_scans_again(tmp_path):
+    study(tmp_path, EYES, "operated", "left,a")
+    [(_, line)] = warnings(tmp_path)
+    declare(tmp_path, **json.loads(f"{{{line}}}"))
+    assert (read(tmp_path, EYES), warnings(tmp_path)) == ("aa", [])
+
+
+def test_a_side_selects_whichever_targets_are_read(tmp_path):
+    study(tmp_path, EYES, "eye", "left,a")
+    assert [case.classes for case in find_classified(tmp_path).cases[:2]] == [{"eye": "left", "dx": "a"}, {}]
+    study(tmp_path, EYES, "stroke", "L,a", patients=PATIENTS)
+    assert read(tmp_path, EYES, target="stroke") == "LL"
+
+
+def test_a_target_of_one_side_labels_no_scan_of_the_other(tmp_path):
+    study(tmp_path, EYES, "glaucoma_OD,glaucoma_OS", "a,b,c")
+    assert (read(tmp_path, EYES, target="glaucoma_OD"), read(tmp_path, EYES, target="glaucoma_OS")) == ("-a", "b-")
+
+
+def test_the_eyes_of_a_study_stay_together(tmp_path):
+    pictures(tmp_path, [f"{side}/{number}.png" for side in ("left", "right") for number in (1, 2)])
+    table(tmp_path, "id,eye,dx\n1,L,a\n1,R,b\n2,L,b\n2,R,a\n")
+    cases = find_classified(tmp_path, {"dx": ()}).cases
+    assert [(case.patient, case.classes["dx"]) for case in cases] == [("1", "a"), ("2", "b"), ("1", "b"), ("2", "a")]
+
+
+@pytest.mark.parametrize(("header", "cells"), [("eye", ("left", "right")), ("reader", "12"), ("Meier", "xy")])
+def test_rows_that_differ_in_another_column_are_not_to_be_deleted(tmp_path, header, cells):
+    refused = refusal(study(tmp_path, NUMBERED, header, f"{cells[0]},a", f"{cells[1]},b"))
+    assert f'also differ in "{header}"' in explain(refused)
+    assert "keep one" not in explain(refused) + refused.detail
+    assert header not in refused.detail
+
+
+def test_bare_numbers_select_once_they_are_declared(tmp_path):
+    study(tmp_path, NUMBERED, "t", "1,a", "2,b")
+    assert '"selectingColumns": {"t": true}' in explain(refusal(tmp_path))
+    declare(tmp_path, selectingColumns={"T": True})
+    assert read(tmp_path, NUMBERED) == "ab"
+    declare(tmp_path, selectingColumns=["t"])
+    assert '{"COLUMN": true}' in refusal(tmp_path).detail
+
+
+def test_codes_for_sides_stop_until_they_are_declared(tmp_path):
+    study(tmp_path, EYES, "side", "1,a")
+    assert '"side" of labels.csv seems to give the side' in explain(refusal(tmp_path))
+    declare(tmp_path, cellValues={"side": {"1": "right", "2": "left"}})
+    assert read(tmp_path, EYES) == "-a"
+
+
+@pytest.mark.parametrize(
+    ("files", "header", "row"),
+    [
+        (("{}_20200102", "{}_20200201"), "date", "01/02/2020,a"),
+        (("{}_1_2", "{}_2_1"), "visit", "1,a"),
+        (EYES, "tumour_side,biopsy_side", "left,right,a"),
+    ],
+)
+def test_two_ways_to_select_stop(tmp_path, files, header, row):
+    assert "fits them in two ways" in refusal(study(tmp_path, files, header, row)).detail
+
+
+def test_a_divided_study_keeps_the_class_of_each_side(tmp_path):
+    study(tmp_path / "all", EYES, "eye", "left,a", "right,b")
+    split_dataset(tmp_path / "all", tmp_path / "sites", sites=1, targets=["dx"])
+    assert read(tmp_path / "sites/north", EYES) == "ab"
