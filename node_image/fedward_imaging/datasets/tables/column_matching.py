@@ -43,16 +43,17 @@ _NUMBERED = "(id|uid|instanceuid|no|nr|num|number|nummer|index|idx|name|code|lab
 _ORGAN = "(eye|breast|knee|hip|ear|kidney|auge|brust|knie|oeil|ojo)"
 _HEADINGS = {
     Aspect.SIDE: re.compile(
-        rf"(image|scan|body|{_ORGAN})?(side|laterality|seite|lateralität|lado|côté)|{_ORGAN}"
+        rf"(image|scan|body|{_ORGAN})?(side|laterality|seite|lateralität|lado|côté){_NUMBERED}?|{_ORGAN}"
         rf"|(left(or)?right|right(or)?left|linksrechts){_ORGAN}?|lr|rl|odos|osod"
     ),
     Aspect.VIEW: re.compile(r"(image)?view(position|name)?|projection|projektion|ansicht"),
     Aspect.DATE: re.compile(
-        r"(study|exam|examination|scan|image|imaging|acquisition|series|visit)?date(time)?"
+        r"(study|exam|examination|scan|image|imaging|acquisition|series|visit|ct|mri?|xray|mammogram)?date(time)?"
         r"|dateof(study|exam|examination|scan|visit)|(untersuchungs|aufnahme)?datum"
     ),
     Aspect.VISIT: re.compile(
         rf"(visit|visite|besuch|termin|timepoint|zeitpunkt|tp|session|ses){_NUMBERED}?|(study|exam){_NUMBERED}"
+        r"|(visit)?(week|month)"
     ),
     Aspect.IMAGE: re.compile(
         rf"(image|img|im|picture|photo|bild|scan|file|datei|instance|sop|tile|patch)(file)?(path|{_NUMBERED})?|path"

@@ -5,8 +5,8 @@ A row describes all scans of its patient or study, unless another column selects
 - its cells are sides or views, and the scans' headers or paths show these;
 - it is named like a study's date, a visit, a series, an image or a slice, and fits a scan. A column that is only
   called date, or whose numbers have no label in the paths, must fit one for at least half of the patients;
-- it has any other name, and its dates or words tell apart the scans of nearly every patient. Bare numbers never do,
-  because a grade or a reader's number would fit P01_1.png and P01_2.png just as well.
+- it has any other name, and its words tell apart the scans of most patients, or its dates those of nearly all. Bare
+  numbers and letters never do, because a grade or a reader would fit P01_1.png and P01_2.png just as well.
 
 If a column seems meant to select and cannot, its rows describe all scans, and the caller must say so.
 """
@@ -44,6 +44,8 @@ _OF_PERSON = re.compile("handed|dominan|händig|haendig|preferred|writing")
 """Matches the heading of a column whose left and right describe the person, and not a scan."""
 _BLANK = re.compile(r"|n/?a|nan|<na>|null|none|keine?|-+|#n/?[a-z]", re.IGNORECASE)
 _SHORT_NUMBER = re.compile(r"-?\d{1,3}([.,]\d+)?")
+_OF_SIDE = re.compile(r"(.* )?(side|laterality|\w*seite)|(affected|study|index|examined) (eye|breast|knee|hip|ear)")
+"""Matches a heading that suggests a side, although perhaps not the scan's."""
 _MOST_SIDE_CODES = 3
 _ANY_DATE = ("date", "datum")
 _SAMPLED_GROUPS = 100
@@ -180,7 +182,7 @@ class _Rule:
         wide = {line for line, scans in selection.scans.items() if len(scans) > 1}
         used = {match.column for match in chosen}
         for column in candidates.values():
-            aspect = Aspect.SIDE if self._holds_sides(column) else aspect_of(column.heading)
+            aspect = Aspect.SIDE if self._may_hold_sides(column) else aspect_of(column.heading)
             if column.position not in used and aspect not in rivals and self._is_meant(column, aspect):
                 unsettled = (group for group in self.groups if self._is_unsettled(column, aspect, group))
                 lines = {row.line for group in unsettled for row in group.rows}
@@ -219,14 +221,26 @@ class _Rule:
         return aspect is not Aspect.NAME or bool(self._declared(column))
 
     def _holds_sides(self, column: Column) -> bool:
-        cells = list(column.cells.values())
-        sides = {cell: scan_facts.sides_in_cell(cell) for cell in set(cells)}
-        share = sum(bool(sides[cell]) for cell in cells) / len(cells)
-        if aspect_of(column.heading) is Aspect.SIDE or self._declared(column):
-            return share >= 0.5
-        # A column with only L and B, or only R, may hold any code.
+        sides = {cell: scan_facts.sides_in_cell(cell) for cell in set(column.cells.values())}
+        if 2 * sum(bool(sides[cell]) for cell in column.cells.values()) < len(column.cells):
+            return False
+        if aspect_of(column.heading) is Aspect.SIDE or self._declared(column) or _suggests_side(column):
+            return True
+        # A comment such as "left eye blurred" selects nothing, and a column with only L and B may hold any code.
+        are_plain = all(len(tokens_of(cell)) <= 2 or own == BOTH for cell, own in sides.items() if own)
         has_words = any(scan_facts.sides_among(tokens_of(cell)) for cell in sides)
-        return share >= _NEARLY_ALL and (has_words or {scan_facts.LEFT, scan_facts.RIGHT} <= set(sides.values()))
+        has_both = {scan_facts.LEFT, scan_facts.RIGHT} <= set(sides.values())
+        is_filled = 2 * len(column.cells) > sum(len(group.rows) for group in self.groups)
+        return (has_words or has_both) and (are_plain or (is_filled and self._rank(column) > 0))
+
+    def _may_hold_sides(self, column: Column) -> bool:
+        """Return whether a column is about sides, even if it has codes or phrases such as "left upper quadrant"."""
+        if _suggests_side(column) or self._holds_sides(column):
+            return True
+        mentions = sum(bool(scan_facts.sides_among(tokens_of(cell))) for cell in column.cells.values())
+        if 2 * mentions <= sum(len(group.rows) for group in self.groups):
+            return False
+        return NOTHING.union(*sides_of_scans(self.groups).values()) == BOTH
 
     def _matches(self, column: Column) -> list[Match]:
         """Return the ways in which a column selects."""
@@ -278,7 +292,8 @@ class _Rule:
             yield [labelled]
             if labelled.judged and all(cell[0].isdecimal() for cell in cells):
                 return
-        if not any(map(_SHORT_NUMBER.fullmatch, cells)) or not (are_numbers or kind is Aspect.NAME):
+        are_bare = any(map(_SHORT_NUMBER.fullmatch, cells)) or all(len(cell) == 1 for cell in cells)
+        if not are_bare or (not are_numbers and self._is_meant(column, aspect)):
             yield [column.by_words(kind)]
         if are_numbers and self._is_meant(column, aspect):
             matches = column.by_each_number(kind)
@@ -303,7 +318,9 @@ class _Rule:
             return match.hits > 0
         several = sum(len(group.scans) > 1 and bool(_cells_of(column, group)) for group in self.groups)
         is_telling = 2 * match.narrowed >= several or self._rank(column) > 0
-        return match.narrowed > 0 and is_telling and match.hits >= _NEARLY_ALL * match.judged
+        # Many patients have a scan on the day of their diagnosis, but few have one that is named like a cell by chance.
+        least = 0.5 if match.aspect is Aspect.NAME else _NEARLY_ALL
+        return match.narrowed > 0 and is_telling and match.hits >= least * match.judged
 
     def _refuse_codes(self, column: Column) -> None:
         """Refuse sides such as 1 and 2 if it matters, because studies differ in which of them is left."""
@@ -375,6 +392,10 @@ class _Rule:
                 if others := frozenset(scan for scan, own in sides.items() if own == BOTH - side):
                     selection.other_side[target] = others
                     selection.columns.setdefault(target, Aspect.SIDE)
+
+
+def _suggests_side(column: Column) -> bool:
+    return _OF_SIDE.fullmatch(" ".join(tokens_of(column.heading))) is not None
 
 
 def _cells_of(column: Column, group: Group) -> set[str]:

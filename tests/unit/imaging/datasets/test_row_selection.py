@@ -51,6 +51,7 @@ SELECTING = {
     "German": (("{}-L", "{}-R"), "Seite", ["rechts,a"], "-a"),
     "German files": (("{}_links", "{}_rechts"), "Auge", ["li.,a"], "a-"),
     "any heading": (EYES, "Lokalisation", ["right,a"], "-a"),
+    "a heading that ends in side": (EYES, "tumour_side", ["L,a"], "a-"),
     "inner folder": (("{}/left/x", "{}/right/x"), "side", ["L,a"], "a-"),
     "outer folder": (("OS/{}", "OD/{}"), "side", ["left,a", "right,b"], "ab"),
     "capitals": (("{}_LeftEye", "{}_RightEye"), "side", ["R,a"], "-a"),
@@ -97,6 +98,7 @@ UNSELECTING = {
     "a code": (EYES, "risk", ["L,a"]),
     "a vertebra": (EYES, "level", ["L4,a"]),
     "a grade": (NUMBERED, "grade", ["2,a"]),
+    "a group": (("{}_a", "{}_b"), "group", ["B,a"]),
     "a count": (("{}_image1", "{}_image2"), "image_count", ["2,a"]),
     "a birthday": (DATED, "born", ["1960-02-01,a"]),
     "one scan": (("{}",), "side", ["left,a"]),
@@ -119,6 +121,8 @@ def test_other_rows_label_all_scans_of_their_patient(tmp_path, name):
         (("{}_L1", "{}_L2"), "side", "R"),
         (("{}_slice1", "{}_slice2"), "visit", "1"),
         (DATED, "date", "2019-12-24"),
+        (EYES, "study_eye", "1"),
+        (EYES, "location", "left upper quadrant"),
     ],
 )
 def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, cell):
