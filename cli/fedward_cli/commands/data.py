@@ -28,7 +28,10 @@ PatientPattern = Annotated[
 Targets = Annotated[
     list[str] | None,
     typer.Option(
-        "--target", metavar="COLUMN", help="Read class labels from this column of the label table. Repeatable."
+        "--target",
+        metavar="COLUMN",
+        help="Read class labels from this column of the label table. If it has a column for each class, write "
+        "NAME=CLASS,CLASS. Repeatable.",
     ),
 ]
 Threads = Annotated[int, typer.Option(min=1, max=64, help="Number of cases to load at a time.")]

@@ -141,7 +141,7 @@ class HospitalTable:
         without_row = selection.unselected
         rows: dict[int, list[_Entry]] = defaultdict(list)
         unselected: dict[str, list[Cells]] = defaultdict(list)
-        for row, _, scans in named:
+        for row, _, scans, _ in named:
             entry = entries[row.line]
             selected = selection.scans[row.line]
             for scan in selected:
@@ -181,7 +181,8 @@ class HospitalTable:
                 report.problems.add(entry.place, "a row fits several patients; give both ID and accession number")
             else:
                 key = f"{found[0].patient_id}/{entry.accession}"
-                named.append(NamedRow(entry.row, key, frozenset(positions[id(each)] for each in found)))
+                scans = frozenset(positions[id(each)] for each in found)
+                named.append(NamedRow(entry.row, key, scans, is_study=bool(entry.accession)))
         return named
 
     def _select(self, named: Sequence[NamedRow], subjects: Sequence[Subject], report: ImportReport) -> RowSelection:

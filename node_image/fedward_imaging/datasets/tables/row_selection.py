@@ -52,11 +52,15 @@ _SAMPLED_GROUPS = 100
 
 
 class NamedRow(NamedTuple):
-    """A row, the cell in which it names a patient or a study, and the positions of all their scans."""
+    """A row, the cell in which it names a patient or a study, and the positions of all their scans.
+
+    `is_study` says that the cell is known to name one study, which no date or visit can then contradict.
+    """
 
     row: Row
     key: str
     scans: frozenset[int]
+    is_study: bool = False
 
 
 @dataclass(slots=True)
@@ -117,11 +121,11 @@ def select_scans(
         UnclearSelectionError: a column has codes for the sides, or fits the scans in two ways.
     """
     groups: dict[frozenset[int], Group] = {}
-    for row, key, scans in named:
+    for row, key, scans, _ in named:
         if scans not in groups:
             groups[scans] = Group(key, {scan: facts_of(scan) for scan in scans})
         groups[scans].rows.append(row)
-    selection = RowSelection({row.line: scans for row, _, scans in named}, named=named)
+    selection = RowSelection({each.row.line: each.scans for each in named}, named=named)
     if groups:
         _Rule(table, list(groups.values()), targets, description).narrow(selection, keys)
     return selection
@@ -360,6 +364,9 @@ class _Rule:
         for group in () if is_declared else match.varied:
             blank = [row for row in group.rows if row.line not in column.cells and self._has_class(row)]
             selection.doubts[column.position].update(row.line for row in blank)
+        if match.aspect in (Aspect.DATE, Aspect.VISIT):
+            of_studies = {each.row.line for each in selection.named if each.is_study}
+            picked = {line: scans for line, scans in picked.items() if line not in of_studies}
         for line, scans in picked.items():
             selection.scans[line] &= scans
         if any(picked.get(row.line, group.scans) != group.scans for group in self.groups for row in group.rows):

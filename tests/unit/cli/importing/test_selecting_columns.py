@@ -79,6 +79,12 @@ def test_a_column_selects_by_the_header(join, classes, source, header, rows, exp
     assert f'the column "{header.split(",")[0]}" selects' in printed
 
 
+def test_a_date_does_not_overrule_an_accession_number(join, classes, source):
+    mammograms(source)
+    join("accession_number,date,dx", "A20200201,2020-02-01,a", "A20210304,2021-03-09,b")
+    assert classes() == "aaab"
+
+
 def test_a_folder_gives_the_side_that_the_header_lacks(join, classes, source):
     mammograms(source, "{side}/{number}", ImageLaterality=None)
     join("side,dx", "right,a")
