@@ -104,6 +104,14 @@ class Group:
             names = [_without(tokens, key) for tokens in names]
         return tuple(token for tokens in names for token in tokens)
 
+    def is_named_after(self, cell: str) -> bool:
+        """Return whether the key already says what a cell does, as P01_L says "left"."""
+        # The first word is the patient's, even in R01.
+        words = tuple(token for key in self._keys for token in key)[1:]
+        if sides := scan_facts.sides_in_cell(cell):
+            return sides == scan_facts.side_in_names([words], with_letters=True)
+        return not numbers_in(cell) and _without(words, tokens_of(cell)) != words
+
     def _without_keys(self, split: Callable[[str], Words]) -> dict[int, list[Words]]:
         names = {scan: list(map(split, (*each.names, each.description))) for scan, each in self.facts.items()}
         for key in self._keys:

@@ -312,7 +312,7 @@ def join_rows(
     naming: dict[frozenset[int], Row] = {}
     strays = []
     has_studies = False
-    for row, cell, found in named:
+    for row, cell, found, _ in named:
         selected = selection.scans.get(row.line, found)
         is_group = len(found) < 2 or layout.case == layout.patient or index.is_study(cell)
         if len(selected) > 1 and not is_group:

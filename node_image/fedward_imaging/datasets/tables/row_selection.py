@@ -199,6 +199,8 @@ class _Rule:
         cells = {row.line: row.cells[position] for group in self.groups for row in group.rows}
         if meanings:
             cells = {line: meanings.get(class_name(cell), cell) for line, cell in cells.items()}
+        if aspect_of(heading) is Aspect.DATE:
+            cells = {line: scan_facts.from_serial_date(cell) for line, cell in cells.items()}
         filled = {line: cell for line, cell in cells.items() if not _BLANK.fullmatch(cell)}
         return Column(position, heading, filled, self.groups)
 
@@ -262,8 +264,7 @@ class _Rule:
             return [match for match in by_vocabulary if match.judged]
         if 2 * sum(bool(scan_facts.dates_in(cell, is_day_first=True)) for cell in cells) > len(cells):
             by_date = [column.by_date(is_day_first=each) for each in self._date_orders(cells)]
-            if found := [match for match in by_date if self._fits(column, match)]:
-                return found
+            return [match for match in by_date if self._fits(column, match)]
         if not self._is_meant(column, aspect) and not self._may_fit_names(column):
             return []
         for matches in self._by_names(column, aspect):
@@ -319,7 +320,8 @@ class _Rule:
         if class_name(column.heading) in _ANY_DATE and not self._declared(column):
             return 2 * match.hits >= match.judged > 0  # it may be that of a biopsy, which some had on the same day
         if self._is_meant(column, aspect_of(column.heading)):
-            return match.hits > 0
+            is_exact = match.aspect is Aspect.DATE or bool(self._declared(column))
+            return match.hits > 0 and (is_exact or match.narrowed > 0 or 2 * match.hits >= match.judged)
         several = sum(len(group.scans) > 1 and bool(_cells_of(column, group)) for group in self.groups)
         is_telling = 2 * match.narrowed >= several or self._rank(column) > 0
         # Many patients have a scan on the day of their diagnosis, but few have one that is named like a cell by chance.
@@ -380,6 +382,8 @@ class _Rule:
         if len(cells) > 1:
             return len({tuple(class_name(row.cells[each]) for each in self.targets) for row in group.rows}) > 1
         if aspect is Aspect.SIDE and scan_facts.sides_in_cell(min(cells)) == BOTH:
+            return False
+        if group.is_named_after(min(cells)):
             return False
         if aspect in (Aspect.DATE, Aspect.VISIT):
             return len({facts.study or scan for scan, facts in group.facts.items()}) > 1

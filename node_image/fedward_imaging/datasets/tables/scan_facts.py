@@ -6,6 +6,7 @@ import re
 import unicodedata
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from datetime import date, timedelta
 from functools import lru_cache
 
 from fedward_imaging.datasets.words import Words, folder_words
@@ -119,6 +120,12 @@ def views_among(tokens: Words) -> frozenset[str]:
 def dates_in(text: str, *, is_day_first: bool) -> frozenset[str]:
     """Return the dates in a text as YY-M-D. `is_day_first` decides those that fit both orders, such as 01/02/2024."""
     return frozenset(_dates(text, is_day_first=is_day_first))
+
+
+def from_serial_date(cell: str) -> str:
+    """Return the date that a spreadsheet has saved as a number such as 43862, and any other cell as it is."""
+    match = re.fullmatch(r"([2-5]\d{4})([.,]\d+)?", cell)
+    return str(date(1899, 12, 30) + timedelta(days=int(match[1]))) if match else cell
 
 
 def without_dates(text: str) -> str:

@@ -69,6 +69,7 @@ SELECTING = {
     "lettered visit": (NUMBERED, "visit", ["V1,a", "V2,b"], "ab"),
     "visit and side": (("{}_1_L", "{}_1_R", "{}_2_L", "{}_2_R"), "visit,eye", ["1,L,a", "2.0,R,b"], "a--b"),
     "date": (DATED, "date", ["04.03.2021,a"], "-a"),
+    "days since 1900": (DATED, "date", ["43862,a"], "a-"),
     "month first": (DATED, "study_date", ["2/1/2020,a", "3/4/2021,b"], "ab"),
     "day first": (DATED, "exam date", ["01/02/20,a", "04/03/21,b"], "ab"),
     "month's name": (("{}_20200201", "{}_20210304"), "Datum", ["1-Feb-2020,a", "2021-03-04 10:15,b"], "ab"),
@@ -170,6 +171,13 @@ def test_a_side_selects_whichever_targets_are_read(tmp_path):
 def test_a_target_of_one_side_labels_no_scan_of_the_other(tmp_path):
     study(tmp_path, EYES, "glaucoma_OD,glaucoma_OS", "a,b,c")
     assert (read(tmp_path, EYES, target="glaucoma_OD"), read(tmp_path, EYES, target="glaucoma_OS")) == ("-a", "b-")
+
+
+def test_a_side_that_the_studys_name_repeats_needs_no_warning(tmp_path):
+    pictures(tmp_path, [f"P1_{side}/{view}.png" for side in "LR" for view in ("CC", "MLO")])
+    table(tmp_path, "case,side,dx\nP1_L,left,a\nP1_R,right,b\n")
+    folder = find_classified(tmp_path, {"dx": ()})
+    assert ([case.classes["dx"] for case in folder.cases], folder.notices) == (list("aabb"), ())
 
 
 def test_the_eyes_of_a_study_stay_together(tmp_path):
