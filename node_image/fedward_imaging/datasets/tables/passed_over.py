@@ -49,10 +49,9 @@ def with_reasons(folder: Folder, candidates: Candidates, wanted: Wanted, descrip
     known = [case.classes for case in scans]
     others = _other_tables(folder, candidates, wanted)
     reasons = [why for table in others if (why := _why(table, folder, index, known, wanted, description))]
-    if not folder.table:
-        # A fault that also costs the patients has its warning already.
-        faults = [each for each in candidates.faults if not any(each.cause in one.message for one in folder.notices)]
-        reasons += [_Why(fault.cause, fault.explanation) for fault in faults]
+    # A fault that also costs the patients has its warning already.
+    faults = [each for each in candidates.faults if not any(each.cause in one.message for one in folder.notices)]
+    reasons += [_Why("" if folder.table else fault.cause, fault.explanation) for fault in faults]
     if harmless := [why.explanation for why in reasons if not why.cause]:
         folder = folder.with_source("classes", f"{folder.sources['classes']}; {listed(harmless, separator='; ')}")
     if grave := [why for why in reasons if why.cause]:
