@@ -110,7 +110,7 @@ def views_among(tokens: Words) -> frozenset[str]:
     """Return the views of a radiograph that the words give, such as "mlo" for RMLO."""
     if whole := _VIEW_WORDS.get("".join(tokens)):
         return frozenset(whole)
-    views = set()
+    views: set[str] = set()
     for token in tokens:
         match = _VIEW.fullmatch(token)
         views |= {match[1] or match[2]} if match else _VIEW_WORDS.get(token, set())
