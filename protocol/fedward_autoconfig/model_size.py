@@ -17,7 +17,7 @@ def most_weights(plan: Plan) -> int | None:
     if row.has_frozen_blocks and row.most_weights:
         # For each feature, a linear head's solver keeps about 70 values per logit, and slice attention a few hundred.
         logits = sum(classifier.logit_counts(plan.data))
-        return row.most_weights + classifier.case_features(plan.data, plan.training) * (100 * logits + 1000)
+        return row.most_weights + classifier.head_inputs(plan) * (100 * logits + 1000)
     if not row.fits_stages:
         return row.most_weights
     try:

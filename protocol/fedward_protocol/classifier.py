@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.dinov2_sizes import COLOURS as COLOURS
 from fedward_protocol.dinov2_sizes import DEPTH as DEPTH
+from fedward_protocol.dinov2_sizes import LEVELS
 from fedward_protocol.dinov2_sizes import PATCH_SIDE as PATCH_SIDE
 from fedward_protocol.dinov2_sizes import WIDTH as WIDTH
 from fedward_protocol.networks.row import WholeBackbone
@@ -21,6 +22,12 @@ FIRST_STEP = 3
 """The round of L-BFGS's first step on a linear head. Earlier rounds average the features' statistics and a gradient."""
 SOLVER = "solver."
 """The prefix of a linear head's tensors that only training needs."""
+SOLVER_MEMORY = 32
+"""The number of earlier steps that L-BFGS keeps."""
+HEAD_COPIES = 2 * SOLVER_MEMORY + 4
+"""How many arrays of a linear head's size a model with that solver has: steps, gradients, and the head itself."""
+MULTI_LEVEL_DEPTH = -LEVELS[0]
+"""The fewest blocks of a backbone whose classifier is multi-level."""
 HEAD_TENSORS = ("head.", "features.", "squares.", SOLVER)
 """The prefixes of all tensors of a linear head."""
 METRICS = ("auc", "accuracy", "log_loss")
@@ -38,6 +45,7 @@ class Architecture(BaseModel):
         depth: The number of the backbone's blocks that are used, from the first.
         trained_blocks: How many of the last used blocks are fine-tuned; with 0 only a linear head is trained.
         slice_axis: The axis along which a volume is cut into slices.
+        multi_level: Whether the head reads four blocks and also the centre of the image, instead of the last block.
     """
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
@@ -45,6 +53,7 @@ class Architecture(BaseModel):
     depth: int = Field(DEPTH, ge=1, le=DEPTH)
     trained_blocks: int = Field(0, ge=0, le=DEPTH)
     slice_axis: int = Field(2, ge=0, le=2)
+    multi_level: bool = False
 
     @property
     def is_frozen(self) -> bool:
@@ -130,17 +139,23 @@ def logit_counts(data: Data) -> list[int]:
     return [1 if len(classes) == 2 else len(classes) for classes in classes_of(data)]
 
 
-def slice_features(data: Data) -> int:
-    """Return the number of features of one picture or slice."""
-    return 2 * WIDTH * -(-len(data.modalities) // COLOURS)
+def slice_features(data: Data, *, multi_level: bool = False) -> int:
+    """Return the number of features of one picture or slice; `multi_level` is that of the `Architecture`."""
+    vectors = 3 * len(LEVELS) if multi_level else 2
+    return vectors * WIDTH * -(-len(data.modalities) // COLOURS)
 
 
-def case_features(data: Data, training: Training) -> int:
+def case_features(data: Data, training: Training, *, multi_level: bool = False) -> int:
     """Return the number of features of one case, which are the inputs of the classifier's linear head.
 
     A volume has twice as many as a picture: the mean and the maximum of each feature over its slices.
     """
-    return slice_features(data) * (2 if has_volumes(training) else 1)
+    return slice_features(data, multi_level=multi_level) * (2 if has_volumes(training) else 1)
+
+
+def head_inputs(plan: Plan) -> int:
+    """Return the number of features that a job's linear head reads."""
+    return case_features(plan.data, plan.training, multi_level=architecture_of(plan.model).multi_level)
 
 
 def has_volumes(training: Training) -> bool:
@@ -278,6 +293,8 @@ def _frozen_blocks_conflicts(model: Model, network: Network, training: Training)
         return
     if architecture.trained_blocks > architecture.depth:
         yield "model.network.args.trained_blocks", f"the backbone has {architecture.depth} blocks; lower it"
+    if architecture.multi_level and architecture.depth < MULTI_LEVEL_DEPTH:
+        yield "model.network.args.multi_level", f"needs a depth of at least {MULTI_LEVEL_DEPTH}; set it to false"
     needs_weights = architecture.is_frozen or network.pretrained is not None
     if needs_weights and not network.row.fits(network.pretrained):
         yield "model.network.pretrained", f"set it to {network.row.required_weights.name}, the weights of this network"

@@ -8,3 +8,5 @@ DEPTH = 12
 """The number of transformer blocks in the published backbone."""
 COLOURS = 3
 """The number of input channels of the backbone."""
+LEVELS = (-7, -5, -3, -1)
+"""The blocks that a multi-level classifier reads, counted from the end. Of all twelve, they are 6, 8, 10 and 12."""

@@ -33,8 +33,9 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
         "slice_axis": architecture.slice_axis,
         "lesion": plan.data.lesion,
         "depth": architecture.depth,
+        "multi_level": architecture.multi_level,
         "is_frozen": architecture.is_frozen,
-        "features": classifier.slice_features(plan.data),
+        "features": classifier.slice_features(plan.data, multi_level=architecture.multi_level),
         "mobilenet_channels": len(plan.data.modalities) if classifier.trains_all_layers(plan.model) else None,
         "backbone": f"{row.module.rpartition('.')[2]}:{row.whole_backbone.class_name}" if row.whole_backbone else None,
         "targets": [

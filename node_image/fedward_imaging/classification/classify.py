@@ -57,11 +57,12 @@ class Classifier:
         weights = Path(bundle, "models/model.safetensors")
         self._tensors = load_file(weights)
         self._layers: Layers | None = None
+        multi_level = settings.get("multi_level", False)
         if not settings["is_frozen"]:
             sizes = (settings["patch"], settings["depth"], settings["features"], sum(self._counts))
             name = settings.get("backbone")
             backbone = _class_beside(name)(len(settings["channels"])) if name else None
-            self._layers = Layers(*sizes, settings.get("mobilenet_channels"), backbone)
+            self._layers = Layers(*sizes, settings.get("mobilenet_channels"), backbone, multi_level=multi_level)
             own = self._layers.state_dict()
             trained = {name: self._tensors[name] for name, each in own.items() if each.is_floating_point()}
             self._layers.load_state_dict(own | trained)
@@ -70,7 +71,7 @@ class Classifier:
         published = weights if is_published(self._tensors) else weights.with_name("dinov2-small.safetensors")
         if not published.exists():
             raise FileNotFoundError(f"save model.safetensors of facebook/dinov2-small as {published}")
-        self._backbone = Backbone(settings["patch"][:2], settings["depth"]).eval()
+        self._backbone = Backbone(settings["patch"][:2], settings["depth"], multi_level=multi_level).eval()
         self._backbone.load_published(published)
 
     def predict(

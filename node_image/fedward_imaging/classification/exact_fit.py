@@ -20,7 +20,7 @@ import numpy as np
 from fedward_imaging.classification import head
 from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
-from fedward_protocol.classifier import rounds_per_penalty
+from fedward_protocol.classifier import SOLVER_MEMORY, rounds_per_penalty
 
 _ANCHOR = "solver.anchor"
 """The tensor with the head's coefficients after the last L-BFGS step that was accepted."""
@@ -32,7 +32,6 @@ _CHANGES = "solver.changes"
 It leaves out the weight penalty, so that it stays valid when the penalty changes.
 """
 
-_MEMORY = 32
 _LONGEST_STEP = 0.5
 """The largest Euclidean length of a step. Secure aggregation accepts changes of up to 1 in a tensor of zeros."""
 _SHORTEST_STEP = 1e-6
@@ -45,7 +44,7 @@ def first_tensors(features: int, logits: int) -> Tensors:
     """Return the initial tensors of the head and of the solver."""
     shape = (logits, features + 1)
     solver = {name: np.zeros(shape, np.float32) for name in (GRADIENT, _ANCHOR, _ANCHOR_GRADIENT)}
-    memory = {name: np.zeros((_MEMORY, *shape), np.float32) for name in (_STEPS, _CHANGES)}
+    memory = {name: np.zeros((SOLVER_MEMORY, *shape), np.float32) for name in (_STEPS, _CHANGES)}
     return head.first_head(features, logits) | {SQUARES: np.ones(features, np.float32)} | solver | memory
 
 
@@ -83,7 +82,7 @@ class ExactFit:
         if round_number == 1:
             self._start(tensors)
         elif round_number > 2:
-            _advance(tensors, penalty, slot=round_number % _MEMORY, is_first=round_number == 3)
+            _advance(tensors, penalty, slot=round_number % SOLVER_MEMORY, is_first=round_number == 3)
         coefficients = head.coefficients_of(tensors)
         gradient = np.zeros(coefficients.shape)
         loss = 0.0
@@ -137,7 +136,7 @@ def _advance(tensors: Tensors, penalty: float, slot: int, *, is_first: bool) -> 
     tensors[_ANCHOR][...] = anchor
     tensors[_ANCHOR_GRADIENT][...] = anchor_gradient
 
-    newest_first = [(slot - age) % _MEMORY for age in range(_MEMORY)]
+    newest_first = [(slot - age) % SOLVER_MEMORY for age in range(SOLVER_MEMORY)]
     pairs = [(tensors[_STEPS][each].astype(np.float64), tensors[_CHANGES][each]) for each in newest_first]
     penalised = [(step, change + penalties * step) for step, change in pairs if _is_possible(step, change)]
     direction = _newton_direction(anchor_gradient + penalties * anchor, penalised, penalty)

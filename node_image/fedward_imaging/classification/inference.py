@@ -21,7 +21,7 @@ from fedward_imaging.classification.scan_network import LinearHead, TunedHead
 from fedward_imaging.doubts.limits import first_rows
 from fedward_imaging.training.layers import repair_variances
 from fedward_imaging.training.pretrained import find_weights, models_at_hand
-from fedward_protocol.classifier import architecture_of, case_features, has_volumes, logit_counts
+from fedward_protocol.classifier import architecture_of, has_volumes, head_inputs, logit_counts
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
@@ -39,7 +39,8 @@ class FrozenFeatures:
 
     def __init__(self, plan: Plan, weights: Path, device: torch.device) -> None:
         self._has_volumes = has_volumes(plan.training)
-        self.backbone = Backbone(plan.training.patch[:2], architecture_of(plan.model).depth)
+        architecture = architecture_of(plan.model)
+        self.backbone = Backbone(plan.training.patch[:2], architecture.depth, multi_level=architecture.multi_level)
         self.backbone.load_published(weights)
         self.backbone.eval().to(device)
 
@@ -126,7 +127,7 @@ def load_classifier(plan: Plan, weights: Path) -> TrainedClassifier:
         network = Network(plan)
         shapes = {name: tuple(each.shape) for name, each in network.state_dict().items() if each.is_floating_point()}
         return TunedClassifier(network, _fitting(tensors, shapes))
-    expected = head.first_head(case_features(plan.data, plan.training), sum(logit_counts(plan.data)))
+    expected = head.first_head(head_inputs(plan), sum(logit_counts(plan.data)))
     if plan.training.differential_privacy is None:
         expected[head.SQUARES] = expected[head.MEAN]
     if plan.training.prediction_checks:

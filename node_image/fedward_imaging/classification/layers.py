@@ -34,8 +34,9 @@ class SliceAttention(torch.nn.Module):
 class Layers(torch.nn.Module):
     """A classifier of 2D pictures, or of volumes if `patch` has three numbers.
 
-    `depth` is the number of transformer blocks, and `features` the length of one picture's feature vector. They do not
-    apply if another `backbone` is given. `mobilenet_channels` is an older way to give a MobileNetV3 as the backbone.
+    `depth` and `multi_level` are those of `Backbone`, and `features` is the length of one picture's feature vector.
+    They do not apply if another `backbone` is given. `mobilenet_channels` is an older way to give a MobileNetV3 as the
+    backbone.
     """
 
     def __init__(
@@ -46,11 +47,13 @@ class Layers(torch.nn.Module):
         logits: int,
         mobilenet_channels: int | None = None,
         backbone: PictureEncoder | None = None,
+        *,
+        multi_level: bool = False,
     ) -> None:
         super().__init__()
         if backbone is None and mobilenet_channels:
             backbone = MobileNetBackbone(mobilenet_channels)
-        self.backbone = backbone or Backbone(patch[:2], depth)
+        self.backbone = backbone or Backbone(patch[:2], depth, multi_level=multi_level)
         width = backbone.width if backbone else features
         self.attention = SliceAttention(width) if len(patch) == 3 else None
         self.head = torch.nn.Linear(width, logits)

@@ -26,7 +26,11 @@ class Network(Layers):
         backbone = None
         if row.whole_backbone:
             backbone = getattr(import_module(row.module), row.whole_backbone.class_name)(len(plan.data.modalities))
-        super().__init__(plan.training.patch, architecture.depth, slice_features(plan.data), logits, backbone=backbone)
+        multi_level = architecture.multi_level
+        features = slice_features(plan.data, multi_level=multi_level)
+        super().__init__(
+            plan.training.patch, architecture.depth, features, logits, backbone=backbone, multi_level=multi_level
+        )
         # The gradients of a random head would disturb the pretrained blocks.
         torch.nn.init.zeros_(self.head.weight)
         torch.nn.init.zeros_(self.head.bias)

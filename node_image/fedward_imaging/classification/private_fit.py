@@ -1,7 +1,11 @@
 """Fit a linear head with differential privacy for each patient, by gradient descent on all patients at once.
 
-Each round releases one sum over patients: in the first few that of their features, whose mean centres the inputs, and
-then that of their clipped gradients (Abadi et al., 2016). Nothing else in the model depends on training patients.
+Each round releases one sum over patients. The first rounds find the centre of the features, and the others sum the
+clipped gradients (Abadi et al., 2016). Nothing else in the model depends on training patients.
+
+Images of one kind have much the same features, so the noise on their mean can exceed their distances from it. With
+`centeringRounds`, the sites instead sum the directions from the present centre to their patients, and the centre moves
+that way in shrinking steps. The noise shrinks with the steps.
 """
 
 from __future__ import annotations
@@ -54,12 +58,20 @@ class PrivateFit:
     def take_round(self, tensors: Tensors, round_number: int, plan: Plan) -> None:
         """Do the site's work of one round, changing the global model `tensors` in place.
 
-        The first rounds update the noisy mean of the features. Each later round takes one noisy gradient step.
+        The first rounds update the noisy centre of the features. Each later round takes one noisy gradient step.
         """
         settings = plan.training.differential_privacy
         assert settings is not None
         length = math.sqrt(self._features.shape[1])
-        if round_number <= min(_MOST_MEAN_ROUNDS, max(1, plan.rounds.count // 10)):
+        steps = settings.centering_steps
+
+        def direction(cases: list[int]) -> Floats:
+            return np.asarray(head.inputs_of(self._features[cases], tensors)[:, :-1].mean(axis=0))
+
+        if round_number <= len(steps):
+            tensors[MEAN] += steps[round_number - 1] * self._release(direction, length, tensors)
+            return
+        if not steps and round_number <= min(_MOST_MEAN_ROUNDS, max(1, plan.rounds.count // 10)):
             mean = self._release(lambda cases: head.equal_length(self._features[cases]).mean(axis=0), length, tensors)
             tensors[MEAN] += (mean - tensors[MEAN]) / round_number
             return

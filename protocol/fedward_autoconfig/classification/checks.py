@@ -22,6 +22,9 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
         yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
     if job.training.penalties and 0 < job.rounds < FIRST_STEP:
         yield "rounds.count", f"a linear head takes its first step in round {FIRST_STEP}; give 20 for each penalty"
+    private = job.training.differential_privacy
+    if private and 0 < job.rounds <= len(private.centering_steps):
+        yield "training.differentialPrivacy.centeringRounds", "leaves no round for training; raise rounds.count"
     patient_rounds = (job.patience or FIRST_STEP) * job.evaluation.every
     if job.training.penalties and job.rounds and patient_rounds < FIRST_STEP:
         yield "rounds.patience", f"it would run out before a linear head's first step in round {FIRST_STEP}; raise it"
@@ -51,8 +54,9 @@ def _inherit_head(draft: Draft, earlier: Plan) -> None:
         return
     inherit_field(draft, "training.penalties", earlier.training.penalties)
     if private := earlier.training.differential_privacy:
-        # Shared noise needs several sites, and nothing is trained.
-        inherit_field(draft, "training.differentialPrivacy", private.model_copy(update={"shared_noise": None}))
+        # Nothing is trained, and these settings need several sites or a newer release.
+        of_training = {"shared_noise": None, "centering_rounds": None}
+        inherit_field(draft, "training.differentialPrivacy", private.model_copy(update=of_training))
 
 
 def _check_head(draft: Draft, earlier: Plan) -> None:

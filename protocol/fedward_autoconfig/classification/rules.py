@@ -19,6 +19,7 @@ from fedward_autoconfig.classification.targets import choose_classes
 from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.small_sites import chance_of_validation
+from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import choose_momentum
@@ -29,8 +30,11 @@ from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.classifier import (
     COLOURS,
     FIRST_STEP,
+    HEAD_COPIES,
+    MULTI_LEVEL_DEPTH,
     Architecture,
     case_features,
+    logit_counts,
     refusal_of_privacy,
     refusal_of_volumes,
 )
@@ -50,13 +54,17 @@ _PENALTIES = 7
 _STRONGEST_PENALTY = 3000
 """The strongest L2 penalty of a linear head is this number divided by the number of training cases.
 
-The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3.
+The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3. With
+multi-level features, the penalties grow like the number of features.
 """
 _ROUNDS_PER_PENALTY = 20
 _RELIABLE_VALIDATION = 0.9
 """The least probability of a released validation score with which a linear head tries several penalties."""
+_LARGEST_HEAD_BYTES = 50e6
+"""The largest multi-level head that is chosen, with its solver's memory. It travels both ways in every round."""
 
 _FEWEST_PRIVATE_ROUNDS = 40
+_CENTERING_ROUNDS = 12
 _MOST_PRIVATE_ROUNDS = 200
 _LARGEST_RATE = 16
 """The largest learning rate of a private head whose inputs have length 1. Larger steps would oscillate."""
@@ -146,6 +154,7 @@ def _configure_frozen_blocks(
     if draft.is_private:
         _choose_private_head(draft, samples)
     elif architecture.is_frozen:
+        _choose_levels(draft, architecture, samples, memory_gib)
         _choose_exact_head(draft, samples)
     else:
         _choose_fine_tuning(draft, architecture, samples, pictures, memory_gib)
@@ -254,6 +263,31 @@ def _choose_size(draft: Draft, pool: CombinedStatistics, architecture: Architect
     return slices * patch[0] * patch[1] / SIDE**2
 
 
+def _choose_levels(draft: Draft, architecture: Architecture, samples: list[int], memory_gib: float) -> None:
+    """Let a linear head read the middle blocks too, unless that makes it or a site's features too large."""
+    if draft.get("model.initial") is not None:
+        return  # the weights decide the size of the head
+    if architecture.depth < MULTI_LEVEL_DEPTH or not draft.can_use(Capability.MULTI_LEVEL):
+        return
+    case_bytes = 4 * _case_features(draft, multi_level=True)
+    logits = sum(logit_counts(Data.model_validate(draft.get("data"))))
+    if HEAD_COPIES * logits * case_bytes > _LARGEST_HEAD_BYTES:
+        is_wide, reason = False, "with so many classes, the middle blocks would make each round's transfer too large"
+    elif 2 * max(samples) * case_bytes > memory_gib * 2**30 / 2:  # a trainer holds its features twice
+        is_wide, reason = False, "the middle blocks' features of so many cases would take over half of the memory"
+    else:
+        is_wide, reason = True, "the middle blocks keep texture and outline, which the last one discards"
+    draft.choose("model.network.args.multi_level", is_wide, reason)
+
+
+def _case_features(draft: Draft, *, multi_level: bool | None = None) -> int:
+    """Return the number of a linear head's inputs, by default with the job's own `multi_level`."""
+    if multi_level is None:
+        multi_level = bool(draft.get("model.network.args.multi_level"))
+    data = Data.model_validate(draft.get("data"))
+    return case_features(data, Training(patch=draft.get("training.patch")), multi_level=multi_level)
+
+
 def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
     given_rounds = draft.get("rounds.count")
     count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
@@ -265,7 +299,8 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
             "a single moderate L2 penalty, because the sites may be too small to share the validation scores needed "
             "to tune it"
         )
-    strongest = round(2 * math.log10(_STRONGEST_PENALTY / sum(samples))) - (_PENALTIES - count) // 2
+    widening = _case_features(draft) / _case_features(draft, multi_level=False)
+    strongest = round(2 * math.log10(widening * _STRONGEST_PENALTY / sum(samples))) - (_PENALTIES - count) // 2
     penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
     penalties = draft.choose("training.penalties", penalties, reason)
     reason = f"{_ROUNDS_PER_PENALTY} rounds per penalty match a fit on pooled data; each round sends one gradient"
@@ -304,10 +339,11 @@ def _choose_private_head(draft: Draft, samples: list[int]) -> None:
     rounds = draft.choose(
         "rounds.count", rounds, "each round is one noisy gradient step on all patients; more would add little"
     )
+    if rounds >= _FEWEST_PRIVATE_ROUNDS and draft.can_use(Capability.CENTERING_ROUNDS):
+        reason = "shrinking steps find the centre of the features with less noise than a mean, at the same ε"
+        draft.choose("training.differentialPrivacy.centeringRounds", _CENTERING_ROUNDS, reason)
 
-    length = math.sqrt(
-        case_features(Data.model_validate(draft.get("data")), Training(patch=draft.get("training.patch")))
-    )
+    length = math.sqrt(_case_features(draft))
     reason = "clips only the gradients of patients whom the model still misclassifies"
     bound = draft.choose("training.differentialPrivacy.maxGradNorm", round(_PRIVATE_CLIP * length, 1), reason)
     rate = min(distance / max(1, rounds) / bound / length, _LARGEST_RATE / length**2)

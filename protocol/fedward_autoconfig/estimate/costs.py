@@ -24,7 +24,15 @@ from fedward_autoconfig.segmentation.scoring_work import PREDICTION_SHARE, WORK_
 from fedward_autoconfig.segmentation.topology import Topology
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S, weight_bytes
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
-from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
+from fedward_protocol.classifier import (
+    COLOURS,
+    HEAD_COPIES,
+    architecture_of,
+    has_exact_head,
+    has_volumes,
+    head_inputs,
+    logit_counts,
+)
 from fedward_protocol.datasets.statistics import DatasetSize, Statistics
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.plan import Network, Plan
@@ -139,9 +147,11 @@ def site_traffic(plan: Plan, site: Statistics) -> Traffic | None:
         return None
     names = 2 if row.fits_stages else 1  # a DynUNet's file lists each layer twice
     first = names * weights * weight_bytes("fp32")
-    if trains_only_a_linear_head(plan):
-        return Traffic(first, 0, 0)  # a head is negligible beside its backbone
-    if row.has_frozen_blocks:
+    if has_exact_head(plan):
+        weights = HEAD_COPIES * sum(logit_counts(plan.data)) * head_inputs(plan)
+    elif trains_only_a_linear_head(plan):
+        return Traffic(first, 0, 0)  # without a solver's memory, a head is negligible beside its backbone
+    elif row.has_frozen_blocks:
         architecture = architecture_of(plan.model)
         weights *= architecture.trained_blocks / architecture.depth
     encoding = plan.transport.encoding

@@ -133,6 +133,12 @@ class Capability(Enum):
     FIT_SPLIT = Requirement((0, 10), Provider.BOTH, "a split that is fitted to minCases", "data.fitSplit")
     EARLY_VALIDATION = Requirement((0, 10), Provider.BOTH, "an early validation", "evaluation.early")
 
+    # An older trainer, and a hospital's review, refuse this argument even if it is false.
+    MULTI_LEVEL = Requirement((0, 11), Provider.BOTH, "multi-level features", "model.network.args.multi_level")
+    CENTERING_ROUNDS = Requirement(
+        (0, 11), Provider.BOTH, "centering rounds", "training.differentialPrivacy.centeringRounds"
+    )
+
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""
         return _is_needed(self.value, spec)

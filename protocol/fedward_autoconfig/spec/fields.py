@@ -29,6 +29,7 @@ NETWORK_ARGUMENTS = frozenset(
         "linear",
         "logit_scale",
         "mirror_axis",
+        "multi_level",
         "norm_name",
         "out_channels",
         "slice_axis",

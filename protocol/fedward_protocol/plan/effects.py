@@ -170,6 +170,7 @@ EFFECTS: Mapping[str, Effect] = {
     "training.differentialPrivacy.targetEpsilon": Effect(Disclosure.IF_HIGHER),
     "training.differentialPrivacy.delta": Effect(Disclosure.IF_HIGHER),
     "training.differentialPrivacy.maxGradNorm": _TRAINING,
+    "training.differentialPrivacy.centeringRounds": _TRAINING,
     "training.differentialPrivacy.sharedNoise": Effect(Disclosure.IF_SET),
     "training.differentialPrivacy.sharedNoise.colludingSites": Effect(Disclosure.IF_LOWER),
     "rounds.count": Effect(Disclosure.NONE, repeats=Disclosure.IF_HIGHER),

@@ -14,6 +14,8 @@ from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
 MUON_FEWEST_CHANNELS = 8
 """The fewest input channels of a kernel that Muon updates. One with fewer is depthwise, or reads the image."""
+_FIRST_CENTERING_STEP = 0.25
+_CENTERING_DECAY = 0.85
 
 
 class Optimizer(Frozen):
@@ -64,6 +66,27 @@ class DifferentialPrivacy(Frozen):
         description="Each site adds only a part of the noise; "
         f"for a linear head on {DEFAULT_CLASSIFIER.name}, with aggregation.secure",
     )
+    centering_rounds: (
+        Annotated[
+            int,
+            Field(
+                ge=8,
+                le=20,
+                description="The first rounds, in which a linear head finds the centre of the features in shrinking "
+                "steps. If left out, up to four rounds average the features",
+            ),
+            AppliesTo(CLASSIFICATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def centering_steps(self) -> tuple[float, ...]:
+        """How far the centre moves at most in each of the `centering_rounds`, in lengths of a feature vector.
+
+        The centre starts one length away, which eight steps cover.
+        """
+        return tuple(_FIRST_CENTERING_STEP * _CENTERING_DECAY**number for number in range(self.centering_rounds or 0))
 
     @model_validator(mode="after")
     def _one_of_them(self) -> DifferentialPrivacy:

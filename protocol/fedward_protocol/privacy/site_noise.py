@@ -23,7 +23,7 @@ def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int,
     """Return the standard deviation of the noise that a site adds to its sum over patients.
 
     The site divides the noisy sum by `patients`, and submits with that number of samples. Its update must be linear in
-    this mean, with factors of about 1 or the learning rate.
+    this mean, with factors of about 1, the learning rate or a centering step.
 
     Args:
         multiplier: the standard deviation of the whole noise divided by `sensitivity`; the same at all sites.
@@ -57,7 +57,9 @@ def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int
             "with shared noise an update could exceed the range of secure aggregation; lower training.optimizer.lr or "
             "maxGradNorm, or raise training.weightCap"
         )
-    coarsest = min(1.0, rate) * part / _LEAST_STEPS
+    private = plan.training.differential_privacy
+    steps = private.centering_steps if private else ()
+    coarsest = min(1.0, rate, *steps) * part / _LEAST_STEPS
     if resolution(plan, SHARED_NOISE_EXPONENT) * cap > coarsest:
         raise ValueError(
             "secure aggregation would round the shared noise away; lower training.weightCap, or raise "

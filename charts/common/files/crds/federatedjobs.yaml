@@ -608,6 +608,12 @@ spec:
                               \ 1"
                             minimum: 1
                             maximum: 127
+                      centeringRounds:
+                        type: integer
+                        description: 'The first rounds, in which a linear head finds the centre of the features in shrinking
+                          steps. If left out, up to four rounds average the features. Task: classification'
+                        minimum: 8
+                        maximum: 20
                     x-kubernetes-validations:
                     - rule: '[has(self.noiseMultiplier), has(self.targetEpsilon)].exists_one(each, each)'
                       message: needs exactly one of "noiseMultiplier" and "targetEpsilon"
@@ -1850,17 +1856,19 @@ spec:
             ? !has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites) || self.spec.training.differentialPrivacy.sharedNoise.colludingSites
             == oldSelf.spec.training.differentialPrivacy.sharedNoise.colludingSites : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites)
             ? self.spec.training.differentialPrivacy.sharedNoise.colludingSites == 1 : oldSelf.spec.training.differentialPrivacy.sharedNoise.colludingSites
-            == 1)))))) && (has(self.spec.training.activation) == has(oldSelf.spec.training.activation) && (!has(self.spec.training.activation)
-            || self.spec.training.activation == oldSelf.spec.training.activation)) && (has(self.spec.training.normalization)
-            == has(oldSelf.spec.training.normalization) && (!has(self.spec.training.normalization) || self.spec.training.normalization
-            == oldSelf.spec.training.normalization)) && (has(self.spec.training.robustScaling) == has(oldSelf.spec.training.robustScaling)
-            && (!has(self.spec.training.robustScaling) || self.spec.training.robustScaling == oldSelf.spec.training.robustScaling))
-            && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror) && (!has(self.spec.training.mirror) ||
-            self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.mirrorPrediction) == has(oldSelf.spec.training.mirrorPrediction)
-            && (!has(self.spec.training.mirrorPrediction) || self.spec.training.mirrorPrediction == oldSelf.spec.training.mirrorPrediction))
-            && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation) && (!has(self.spec.training.augmentation)
-            || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability) ?
-            !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
+            == 1)))) && (has(self.spec.training.differentialPrivacy.centeringRounds) == has(oldSelf.spec.training.differentialPrivacy.centeringRounds)
+            && (!has(self.spec.training.differentialPrivacy.centeringRounds) || self.spec.training.differentialPrivacy.centeringRounds
+            == oldSelf.spec.training.differentialPrivacy.centeringRounds)))) && (has(self.spec.training.activation) == has(oldSelf.spec.training.activation)
+            && (!has(self.spec.training.activation) || self.spec.training.activation == oldSelf.spec.training.activation))
+            && (has(self.spec.training.normalization) == has(oldSelf.spec.training.normalization) && (!has(self.spec.training.normalization)
+            || self.spec.training.normalization == oldSelf.spec.training.normalization)) && (has(self.spec.training.robustScaling)
+            == has(oldSelf.spec.training.robustScaling) && (!has(self.spec.training.robustScaling) || self.spec.training.robustScaling
+            == oldSelf.spec.training.robustScaling)) && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror)
+            && (!has(self.spec.training.mirror) || self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.mirrorPrediction)
+            == has(oldSelf.spec.training.mirrorPrediction) && (!has(self.spec.training.mirrorPrediction) || self.spec.training.mirrorPrediction
+            == oldSelf.spec.training.mirrorPrediction)) && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation)
+            && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability)
+            ? !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
             : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability
             == 0.2 : oldSelf.spec.training.augmentation.probability == 0.2)) && (has(self.spec.training.augmentation.rotation)
             == has(oldSelf.spec.training.augmentation.rotation) ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation

@@ -84,7 +84,7 @@ def _first_head(plan: Plan) -> Arrays:
     counts = classifier.logit_counts(plan.data)
     is_private = plan.training.differential_privacy is not None
     first = head.first_head if is_private else exact_fit.first_tensors
-    tensors = first(classifier.case_features(plan.data, plan.training), sum(counts))
+    tensors = first(classifier.head_inputs(plan), sum(counts))
     if plan.training.prediction_checks:
         tensors[VALIDATION_PROFILE] = first_rows(regions=0)
     return tensors

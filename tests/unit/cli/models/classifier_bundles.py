@@ -31,14 +31,14 @@ def write_scans(folder, *, is_volume):
         colours.convert(mode).save(folder / f"{mode}.png")
 
 
-def untrained_bundle(channels, patch, trained_blocks, tmp_path, lesion=None):
+def untrained_bundle(channels, patch, trained_blocks, tmp_path, lesion=None, **args):
     if not trained_blocks:
         published_backbone()
     if isinstance(trained_blocks, str):
         plan = mobilenet_plan((DIAGNOSIS, SHAPE), channels, patch=patch)
     else:
         plan = classifier_plan(
-            (DIAGNOSIS, SHAPE), channels, args={"trained_blocks": trained_blocks}, patch=patch, lesion=lesion
+            (DIAGNOSIS, SHAPE), channels, args={"trained_blocks": trained_blocks, **args}, patch=patch, lesion=lesion
         )
     tensors = read_tensors(agent.create_model(plan, tmp_path))
     head = tensors["head.weight"]  # a new one is zero, which would hide any difference

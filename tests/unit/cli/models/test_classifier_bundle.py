@@ -10,20 +10,24 @@ from fedward_cli import api
 
 pytestmark = pytest.mark.torch
 
+MULTI_LEVEL = {"depth": 7, "multi_level": True}
+
 
 @pytest.mark.heavy
 @pytest.mark.parametrize(
-    ("channels", "patch", "trained_blocks"),
+    ("channels", "patch", "trained_blocks", "args"),
     [
-        (("CT",), [28, 14, 3], 0),
-        (("T2",), [28, 14, 3], 1),
-        (("red", "green", "blue"), [28, 14], 1),
-        (("xray",), [14, 28], 1),
-        (("red", "green", "blue"), [48, 32], "all of a MobileNet"),
+        (("CT",), [28, 14, 3], 0, {}),
+        (("CT",), [28, 14, 3], 0, MULTI_LEVEL),
+        (("T2",), [28, 14, 3], 1, {}),
+        (("red", "green", "blue"), [28, 14], 1, {}),
+        (("xray",), [14, 28], 1, {}),
+        pytest.param(("xray",), [14, 28], 1, MULTI_LEVEL, marks=pytest.mark.thorough),
+        (("red", "green", "blue"), [48, 32], "all of a MobileNet", {}),
     ],
 )
-def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, tmp_path, monkeypatch):
-    bundle = untrained_bundle(channels, patch, trained_blocks, tmp_path)
+def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, args, tmp_path, monkeypatch):
+    bundle = untrained_bundle(channels, patch, trained_blocks, tmp_path, **args)
     write_scans(tmp_path / "scans", is_volume=len(patch) == 3)
     results = {each.case: each for each in api.predict(bundle, tmp_path / "scans", out=tmp_path / "out").scans}
 

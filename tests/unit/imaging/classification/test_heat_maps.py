@@ -104,6 +104,17 @@ def test_the_map_points_at_the_mark_but_not_with_shuffled_weights_or_an_opposite
     assert np.mean([hits_with(shuffled(seed)) for seed in range(3)]) <= 0.5
 
 
+@pytest.mark.thorough
+def test_the_map_of_a_multi_level_head_points_at_the_mark(tmp_path):
+    published_backbone()
+    plan = classifier_plan(args={"depth": 7, "multi_level": True}, patch=[84, 56])
+    write_marked(tmp_path / "data", range(40))
+    agent.run(plan, tmp_path / "data", agent.create_model(plan, tmp_path), tmp_path / "state", [{}] * 8)
+    marks = write_marked(tmp_path / "new", range(101, 117, 2))
+
+    assert share_of_hits(plan, tmp_path / "state/8.safetensors", tmp_path / "new", marks) >= 0.85
+
+
 def yellowest(address):
     picture = Image.open(io.BytesIO(base64.b64decode(address.partition(",")[2]))).resize((WIDTH, HEIGHT))
     _, green, blue = np.moveaxis(np.asarray(picture, float), 2, 0)

@@ -35,6 +35,30 @@ def test_the_backbone_computes_what_the_published_model_does():
     assert features[::128].tolist() == pytest.approx(from_transformers, abs=2e-3)
 
 
+def test_multi_level_features_are_those_of_shallower_backbones():
+    import torch
+
+    from fedward_imaging.classification.backbone import Backbone
+
+    backbone = Backbone((56, 112), 7, multi_level=True).eval()
+    pictures = torch.rand(2, 3, 112, 56, generator=torch.Generator().manual_seed(0))
+    inputs = (pictures - torch.tensor([[[0.485]], [[0.456]], [[0.406]]])) / torch.tensor(
+        [[[0.229]], [[0.224]], [[0.225]]]
+    )
+    for name, values in backbone.named_parameters():
+        if name.endswith("gamma"):  # a new block hardly changes its input
+            torch.nn.init.ones_(values)
+
+    features = backbone.describe(pictures)
+
+    for level, depth in reversed(list(enumerate((1, 3, 5, 7)))):
+        backbone.vit.blocks = backbone.vit.blocks[:depth]
+        tokens = backbone.vit.forward_features(inputs)
+        grid = tokens[:, 1:].reshape(2, 8, 4, -1)
+        expected = torch.stack([tokens[:, 0], grid.mean(dim=(1, 2)), grid[:, 2:6, 1:3].mean(dim=(1, 2))], dim=1)
+        assert torch.allclose(features.reshape(2, 4, 3, -1)[:, level], expected, atol=1e-4)
+
+
 @pytest.mark.parametrize("factor", [1, 16, 1 / 255], ids=["8 bits", "12 bits", "0 to 1"])
 def test_a_picture_arrives_upright_and_visible_whatever_its_depth(factor):
     from fedward_imaging.classification.pictures import pictures_of

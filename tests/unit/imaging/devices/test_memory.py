@@ -116,7 +116,7 @@ def test_a_classifier_is_no_larger_than_the_hub_assumes_for_its_volume():
     from fedward_imaging.classification.layers import Layers
 
     plan = classification.plan_for(classification.hospital(*"abcdefghijklmnop", shape=(200, 200, 100)))
-    features, logits = classifier.case_features(plan.data, plan.training), sum(classifier.logit_counts(plan.data))
+    features, logits = classifier.head_inputs(plan), sum(classifier.logit_counts(plan.data))
     with torch.device("meta"):
         network = Layers(plan.training.patch, classifier.DEPTH, features, logits)
     head = sum(each.size for each in first_tensors(features, logits).values())
