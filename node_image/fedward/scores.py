@@ -24,7 +24,7 @@ class CaseScores:
     """The scores of one evaluation, case by case. Only a classifier has `probabilities`, `labels` and `classes`.
 
     The trainer agent sets `decisions` and `thresholds` for the built-in task, by class: whether it is predicted for
-    each case, and from which probability, or None if it must be the most probable. In a built-in task's test,
+    each case, and from which probability, or None if it must beat the other classes. In a built-in task's test,
     `subgroups` has each case's value in the columns of `evaluation.subgroups`. The built-in segmentation sets `drawn`,
     by region: whether each case's label has it, or None if its site does not draw that region.
     At an external site, `notes` has each case's signs that its scan does not suit the model, as code and sentence.

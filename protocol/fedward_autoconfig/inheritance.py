@@ -160,6 +160,7 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
         theirs |= _arguments(earlier.plan, plan)
     if not only_evaluates:  # the weights are the same without these
         del own["training.fitWindows"], own["training.robustScaling"], own["training.mirrorPrediction"]
+        del own["data.decisionWeights"]
         own.pop("training.mirror", None)
         own.pop("model.network.args.mirror_axis", None)
     if plan.training.initial_outputs:  # the task has its own words for a change of regions
@@ -275,6 +276,7 @@ def _preparation(plan: Plan) -> dict[str, Any]:
     settings |= {
         "model.network.name": (plan.model.network or Network()).name,
         "data.modalities": [channel_name(name) for name in plan.data.modalities],
+        "data.decisionWeights": plan.data.decision_weights or None,
         "training.resize": bool(training.resize),
         "training.fitWindows": bool(training.fit_windows),
         "training.robustScaling": bool(training.robust_scaling),

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.decision import predicted_class as predicted_class
 from fedward_protocol.dinov2_sizes import COLOURS as COLOURS
 from fedward_protocol.dinov2_sizes import DEPTH as DEPTH
 from fedward_protocol.dinov2_sizes import LEVELS
@@ -187,20 +188,24 @@ def thresholds_by_target(data: Data, thresholds: Mapping[str, float]) -> dict[in
     return {each.target: thresholds[each.key] for each in scored if each.key in thresholds}
 
 
-def predicted_class(probabilities: Iterable[float], threshold: float | None) -> int:
-    """Return the index of the predicted class.
-
-    With a threshold, it is 1 if the second probability reaches the threshold, and otherwise 0. Without one, it is the
-    index of the highest probability.
-    """
-    values = list(probabilities)
-    return values.index(max(values)) if threshold is None else int(values[1] >= threshold)
+def weights_by_target(data: Data) -> dict[int, tuple[float, ...]]:
+    """Return the weights of the classes in their order, by the index of each target in `data.decisionWeights`."""
+    given = {class_name(name): weights for name, weights in (data.decision_weights or {}).items()}
+    found = {}
+    for number, target in enumerate(data.targets or ()):
+        if own := given.get(class_name(target.name)):
+            by_class = {class_name(name): weight for name, weight in own.items()}
+            found[number] = tuple(by_class.get(class_name(name), 1.0) for name in target.classes or ())
+    return found
 
 
 def explained_class(probabilities: Iterable[float], predicted: int) -> int:
     """Return the index of the class whose heat map is shown with a prediction. It is usually the predicted class."""
+    values = list(probabilities)
+    if len(values) > 2:
+        return predicted
     # Just below a high threshold, the positive class is the probable one, and the other has only the background.
-    return max(predicted, predicted_class(probabilities, None))
+    return max(predicted, predicted_class(values, None))
 
 
 def given_thresholds(data: Data) -> dict[str, float]:
@@ -208,6 +213,14 @@ def given_thresholds(data: Data) -> dict[str, float]:
     targets = data.targets or ()
     given = {each.key: targets[each.target].threshold for each in scored_classes(targets)}
     return {key: threshold for key, threshold in given.items() if threshold is not None}
+
+
+def show_choice(classes: Sequence[str], weights: Sequence[float] | None) -> str:
+    """Return which class is predicted without a threshold: "the most probable of flat, round, tall"."""
+    if weights is None:
+        return f"the most probable of {', '.join(classes)}"
+    factors = ", ".join(f"{name} × {weight:g}" for name, weight in zip(classes, weights, strict=True))
+    return f"the class with the highest weighted probability ({factors})"
 
 
 def show_threshold(threshold: float) -> str:
@@ -248,6 +261,7 @@ def unused_fields(model: Model, training: Training) -> set[str]:
 def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[str, str]]:
     """Yield the path of each invalid or contradictory field of a classification job, with cause and remedy."""
     yield from _target_conflicts(data)
+    yield from (("data.decisionWeights", text) for text in _faults_of_weights(data))
     network = model.network or Network()
     known = network_names(lambda row: row.task.has_targets)
     if network.name not in known:
@@ -319,6 +333,21 @@ def _target_conflicts(data: Data) -> Iterator[tuple[str, str]]:
             yield "data.targets", f"{target.name} has more than two classes, so it takes no threshold; remove it"
     if sum(logit_counts(data)) > _MOST_SCORED_CLASSES:
         yield "data.targets", f"a job takes {_MOST_SCORED_CLASSES} classes at most; divide the targets among several"
+
+
+def _faults_of_weights(data: Data) -> Iterator[str]:
+    targets = {class_name(target.name): target for target in data.targets or ()}
+    for name, weights in (data.decision_weights or {}).items():
+        target = targets.get(class_name(name))
+        if target is None:
+            yield f"{name} is no target; use one of {', '.join(each.name for each in targets.values())}"
+            continue
+        classes = target.classes or ()
+        unknown = [each for each in weights if class_name(each) not in map(class_name, classes)]
+        if len(classes) == 2:
+            yield f"{name} has two classes, so it takes no weights; set its threshold in data.targets"
+        elif classes and unknown:
+            yield f"{name} has no class {unknown[0]}; use one of {', '.join(classes)}"
 
 
 def _head_conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:

@@ -65,6 +65,9 @@ column). Pictures are upright, and a 2D image has one slice. The channels are {c
 The module returns the probabilities of the classes, one target after the other:
 
 {targets}
+
+The predicted class need not be the most probable one. To decide as `classifier.predict` does, pass a target's
+probabilities to `predicted_class` in `decision.py`, with its threshold and weights from `configs/classifier.json`.
 """
 _LESION = """
 ## The model needs masks

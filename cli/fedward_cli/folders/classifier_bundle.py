@@ -22,6 +22,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
     """Return `classify.py` with its modules, settings, requirements and licence, by path."""
     architecture = classifier.architecture_of(plan.model)
     by_target = classifier.thresholds_by_target(plan.data, thresholds)
+    weights = classifier.weights_by_target(plan.data)
     counts = classifier.logit_counts(plan.data)
     row = plan.model.network_row
     settings = {
@@ -44,6 +45,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
                 "classes": target.classes,
                 "logits": counts[number],
                 "threshold": by_target.get(number),
+                "weights": weights.get(number),
             }
             for number, target in enumerate(plan.data.targets or ())
         ],

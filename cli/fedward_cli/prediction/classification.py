@@ -120,7 +120,8 @@ def _decision_rules(model: TrainedModel) -> Iterator[str]:
             rule = f"{classes[1]} if its probability is at least {threshold} (the threshold {source})"
             yield f"{target.name}: {rule}, otherwise {classes[0]}"
         else:
-            yield f"{target.name}: the most probable of {', '.join(classes)}"
+            weights = classifier.weights_by_target(model.plan.data).get(number)
+            yield f"{target.name}: {classifier.show_choice(classes, weights)}"
 
 
 def _load(model: TrainedModel, log: Log) -> Predictor:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from fedward_cli.prediction.ranked_page import RankedPage
 from fedward_imaging import outlines
 from fedward_protocol import classifier
+from fedward_protocol.decision import weighted
 from fedward_protocol.plan import Data
 
 if TYPE_CHECKING:
@@ -47,10 +48,14 @@ class HeatMapsPage(RankedPage):
         self._predictor = predictor
         self._data = data
         self._thresholds = classifier.thresholds_by_target(data, thresholds)
+        self._weights = classifier.weights_by_target(data)
 
     def add(self, name: str, prediction: Prediction) -> None:
         """Count a scan's prediction, and draw it if it is among those that most need a review so far."""
-        margins = [_margin(each, self._thresholds.get(target)) for target, each in enumerate(prediction.probabilities)]
+        margins = [
+            _margin(weighted(each, self._weights.get(target)), self._thresholds.get(target))
+            for target, each in enumerate(prediction.probabilities)
+        ]
         target = margins.index(min(margins))
         draw = None if prediction.scan is None else partial(self._draw, name, prediction.scan, prediction, target)
         self._add(prediction.warnings, margins[target], draw)
@@ -76,6 +81,9 @@ class HeatMapsPage(RankedPage):
         if (threshold := self._thresholds.get(target)) is not None:
             limit = classifier.show_probability(threshold)
             return f"Predicted: {names[position]}. The model gives {names[1]} {shown[1]}; the threshold is {limit}."
+        if (likeliest := classifier.predicted_class(probabilities, None)) != position:
+            cause = f"because of its weight. The most probable class is {names[likeliest]} ({shown[likeliest]})"
+            return f"Predicted: {names[position]} ({shown[position]}), {cause}."
         others = (each for each in range(len(names)) if each != position)
         rival = max(others, key=lambda each: probabilities[each])
         return f"Predicted: {names[position]} ({shown[position]}), before {names[rival]} ({shown[rival]})."

@@ -16,13 +16,14 @@ if TYPE_CHECKING:
     from fedward_cli.records.result import Classification, Result
 
 WITHIN_SITES = "auc_within_sites"
+BALANCED_ACCURACY = "balanced_accuracy"
 
 _WHOLE = 1e-3
 """The tolerance within which a count that is recovered from a rounded ROC point is taken as a whole number."""
 
 
 def with_derived(scores: Sequence[Score], classification: Classification | None) -> tuple[Score, ...]:
-    """Return the scores with predictive values and the AUC within sites added.
+    """Return the scores with predictive values, the AUC within sites and the balanced accuracy added.
 
     With a single binary target, the accuracy is recomputed from the confusion matrix.
     """
@@ -33,6 +34,7 @@ def with_derived(scores: Sequence[Score], classification: Classification | None)
     reported = {each.metric for each in scores}
     added = [each for matrix in matrices.values() for each in matrix.figures() if is_binary or each.metric != ACCURACY]
     added += _within_sites(scores, matrices)
+    added += _balanced_accuracies(scores, classification)
     taken = {name: POOLED + name for name in reported - ({ACCURACY} if is_binary else set())}
     return (*scores, *(each.model_copy(update={"metric": taken.get(each.metric, each.metric)}) for each in added))
 
@@ -56,6 +58,22 @@ def mean_of_classes(scores: Sequence[Score], are_exclusive: bool = False) -> Sco
     fields["binning_error"] = fmean(errors) if len(errors) == len(scores) else None
     fields["error_bound"] = fmean(score.error_bound or 0 for score in scores) or None
     return scores[0].model_copy(update=fields)
+
+
+def _balanced_accuracies(scores: Sequence[Score], classification: Classification | None) -> Iterator[Score]:
+    """Yield each split's mean sensitivity under its usual name, for a single target with more than two classes.
+
+    There is none if a class's cases are withheld, because the rare classes tend to be the hardest.
+    """
+    if classification is None or len(classification.targets) != 1:
+        return
+    for mean in scores:
+        if (mean.site, mean.metric, mean.statistic) != ("", SENSITIVITY, "mean of classes"):
+            continue
+        of_split = [each for each in scores if each.split == mean.split and not each.site]
+        scored = {each.label for each in of_split if each.metric == SENSITIVITY and each.label}
+        if scored == classification.labels.keys() or has_exclusive_classes(of_split, ""):
+            yield mean.model_copy(update={"metric": BALANCED_ACCURACY})
 
 
 def _within_sites(scores: Sequence[Score], matrices: Mapping[Key, Confusion]) -> Iterator[Score]:

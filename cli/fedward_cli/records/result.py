@@ -21,6 +21,7 @@ from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Metrics, split_name
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, SubgroupScore
 from fedward_protocol.advice import Advice
+from fedward_protocol.classifier import show_choice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan import Ancestor
@@ -241,6 +242,13 @@ class ClassifiedTarget(Record):
     threshold: Amount | None = None
     is_threshold_given: bool = False
     """Whether the plan states the threshold, so that this job's validation cases did not choose it."""
+    weights: tuple[Amount, ...] | None = Field(None, exclude_if=lambda value: value is None)
+    """Of more than two classes, the factor on each one's probability in the decision; None if all count the same."""
+
+    @property
+    def choice(self) -> str:
+        """A phrase that says which class is predicted if there is no threshold."""
+        return show_choice(self.classes, self.weights)
 
     @property
     def is_finding(self) -> bool:

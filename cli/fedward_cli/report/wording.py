@@ -81,7 +81,7 @@ def decisions(result: Result) -> list[str]:
     targets = result.decision_rule.targets if result.decision_rule else ()
     for target in targets:
         if len(target.classes) != 2:
-            sentences.append(f"{target.name}: the model predicts the most probable of {', '.join(target.classes)}.")
+            sentences.append(f"{target.name}: the model predicts {target.choice}.")
             continue
         negative, positive = target.classes
         rule = "0.5, the default, because no threshold could be chosen on the validation set"

@@ -53,6 +53,7 @@ def _describe(plan: Plan, thresholds: Thresholds) -> Classification:
     classes = classifier.classes_of(plan.data)
     scored = classifier.scored_classes(targets)
     by_target = classifier.thresholds_by_target(plan.data, thresholds)
+    weights = classifier.weights_by_target(plan.data)
     prefixes = [f"{target.name}: " if len(targets) > 1 else "" for target in targets]
     return Classification(
         targets=tuple(
@@ -61,6 +62,7 @@ def _describe(plan: Plan, thresholds: Thresholds) -> Classification:
                 classes=classes[number],
                 threshold=by_target.get(number),
                 is_threshold_given=target.threshold is not None,
+                weights=weights.get(number),
             )
             for number, target in enumerate(targets)
         ),

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from fedward_cli.errors import printable
 from fedward_cli.records import REPORT, Result, Score, read_baselines
-from fedward_cli.records.confusion import PREDICTIVE_VALUES
-from fedward_cli.records.derived import WITHIN_SITES
+from fedward_cli.records.confusion import PREDICTIVE_VALUES, SENSITIVITY
+from fedward_cli.records.derived import BALANCED_ACCURACY, WITHIN_SITES
 from fedward_cli.report import wording
 from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.findings.course import has_local_tensors
@@ -192,6 +192,9 @@ def _further_scores(split: SplitScores, result: Result) -> list[Score]:
         others = [score for score in others if score.metric in split.clinical]
     if result.decision_rule and split.headline:
         others = [score for score in others if score.metric not in _DETAILS_OF_CLASSIFIERS]
+    if result.decision_rule and BALANCED_ACCURACY in split.metrics:
+        # The mean sensitivity is the same figure.
+        others = [score for score in others if score.metric != SENSITIVITY]
     if len(split.sites) == 1:
         # With one site, this would only repeat the AUC.
         others = [score for score in others if score.metric != WITHIN_SITES]

@@ -33,6 +33,7 @@ from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork,
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets.voxels.lesion_box import largest_lesion
 from fedward_imaging.io.grids import Grid, coincide, nifti_affine
+from fedward_protocol.decision import predicted_class
 
 
 def _class_beside(name: str) -> Any:
@@ -93,8 +94,8 @@ class Classifier:
             raise ValueError("the model's output is not finite; check the scan for NaN")
         results = {}
         for target, logarithms in zip(settings["targets"], log_probabilities(logits, self._counts), strict=True):
-            values, threshold = np.exp(logarithms[0]).tolist(), target["threshold"]
-            position = values.index(max(values)) if threshold is None else int(values[1] >= threshold)
+            values = np.exp(logarithms[0]).tolist()
+            position = predicted_class(values, target["threshold"], target.get("weights"))
             probabilities = dict(zip(target["classes"], values, strict=True))
             results[target["name"]] = {"predicted": target["classes"][position], "probabilities": probabilities}
         return results

@@ -32,6 +32,7 @@ from fedward_protocol.classifier import (
     show_class,
     show_probability,
     thresholds_by_target,
+    weights_by_target,
 )
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
@@ -50,10 +51,11 @@ class _Answer:
     given: int
     probabilities: Floats
     threshold: float | None
+    weights: Sequence[float] | None
 
     @property
     def predicted(self) -> int:
-        return predicted_class(self.probabilities, self.threshold)
+        return predicted_class(self.probabilities, self.threshold, self.weights)
 
     @property
     def is_correct(self) -> bool:
@@ -98,6 +100,7 @@ def write_examples(
     classifier = load_classifier(plan, model).to(device)
     counts = logit_counts(plan.data)
     by_target = thresholds_by_target(plan.data, {**(thresholds or {}), **given_thresholds(plan.data)})
+    weights = weights_by_target(plan.data)
 
     held_out = split.test if plan.only_tests else split.validation
     predicted = _stored_probabilities(scores, plan) if scores else {}
@@ -112,7 +115,8 @@ def write_examples(
         for target, probabilities in enumerate(predicted.get(example.case.name, ())):
             given = example.classes[target]
             if given is not None:
-                answers.append(_Answer(example.kept, target, given, probabilities, by_target.get(target)))
+                rule = (by_target.get(target), weights.get(target))
+                answers.append(_Answer(example.kept, target, given, probabilities, *rule))
 
     chosen = _chosen(answers, count)
     arrays: dict[str, NDArray[Any]] = {"labels": np.array([f"case {number + 1}" for number in range(len(chosen))])}
@@ -173,6 +177,8 @@ def _note(answer: _Answer, plan: Plan) -> str:
         return (
             f"{decision}. It gives {name(1)} {probability(1)}; the threshold is {show_probability(answer.threshold)}."
         )
+    is_most_probable = answer.predicted == predicted_class(answer.probabilities, None)
+    cause = "" if is_most_probable else ", because of that class's weight"
     if answer.is_correct:
-        return f"{decision} ({probability(answer.predicted)})."
-    return f"{decision} ({probability(answer.predicted)} against {probability(answer.given)})."
+        return f"{decision} ({probability(answer.predicted)}){cause}."
+    return f"{decision} ({probability(answer.predicted)} against {probability(answer.given)}){cause}."

@@ -48,8 +48,8 @@ class Predictor:
     Args:
         plan: the job that trained the classifier.
         weights: a safetensors file. A linear head takes its backbone from there, or else from the pretrained weights.
-        thresholds: the decision threshold by the key of a positive class; without one, the most probable class is
-            predicted.
+        thresholds: the decision threshold by the key of a positive class; without one, the probabilities and the
+            plan's `data.decisionWeights` decide.
         warn: receives the reason why a GPU is not used.
 
     Attributes:
@@ -71,6 +71,7 @@ class Predictor:
         self.assumptions: list[str] = []
         self._counts = classifier.logit_counts(plan.data)
         self._thresholds = classifier.thresholds_by_target(plan.data, thresholds)
+        self._weights = classifier.weights_by_target(plan.data)
         self._model = load_classifier(plan, weights)
         if isinstance(self._model, LinearClassifier):
             self._check = check_of_head(self._model.tensors, plan)
@@ -100,7 +101,9 @@ class Predictor:
         probabilities = [np.exp(each[0]) for each in log_probabilities(logits[None], self._counts)]
         predicted = []
         for target, classes in enumerate(classifier.classes_of(self._plan.data)):
-            predicted.append(classes[classifier.predicted_class(probabilities[target], self._thresholds.get(target))])
+            threshold = self._thresholds.get(target)
+            position = classifier.predicted_class(probabilities[target], threshold, self._weights.get(target))
+            predicted.append(classes[position])
         return Prediction(predicted, [each.tolist() for each in probabilities], warnings, scan)
 
     def explain(self, scan: Scan | Images, target: int, position: int) -> HeatMap:

@@ -13,7 +13,7 @@ from fedward.scores import CaseScores
 from fedward_imaging.classification.cases import classes_in
 from fedward_imaging.classification.logistic import UNKNOWN, Floats, log_losses, log_probabilities
 from fedward_imaging.datasets.classified_cases import Example
-from fedward_protocol.classifier import logit_counts, scored_classes
+from fedward_protocol.classifier import logit_counts, predicted_class, scored_classes, weights_by_target
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -42,7 +42,10 @@ def score_cases(logits: Sequence[Floats], examples: Sequence[Example[Any]], plan
     classes = classes_in(examples)
     is_known = classes != UNKNOWN
     probabilities = [np.exp(each) for each in log_probabilities(stacked, counts)]
-    predicted = np.stack([each.argmax(axis=1) for each in probabilities], axis=1)
+    weights = weights_by_target(plan.data)
+    predicted = np.empty_like(classes)
+    for target, cases in enumerate(probabilities):
+        predicted[:, target] = [predicted_class(case, None, weights.get(target)) for case in cases]
     values = {
         "accuracy": (predicted == classes).sum(axis=1) / is_known.sum(axis=1),
         "log_loss": log_losses(stacked, classes, counts) / is_known.sum(axis=1),

@@ -8,7 +8,7 @@ from dataclasses import replace
 import numpy as np
 
 from fedward.scores import CaseScores
-from fedward_protocol.classifier import given_thresholds, predicted_class, scored_classes
+from fedward_protocol.classifier import given_thresholds, predicted_class, scored_classes, weights_by_target
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
 
@@ -25,6 +25,7 @@ def decided(scores: CaseScores, plan: Plan, thresholds: Mapping[str, float]) -> 
     if not (plan.model.is_built_in and scores.probabilities and scores.classes == [each.key for each in scored]):
         return scores
     thresholds = {**thresholds, **given_thresholds(plan.data)}
+    weights = weights_by_target(plan.data)
     columns = np.reshape(scores.probabilities, (len(scores.cases), -1))
     predictions = scores.predictions()
     decisions: dict[str, list[bool]] = {}
@@ -36,7 +37,8 @@ def decided(scores: CaseScores, plan: Plan, thresholds: Mapping[str, float]) -> 
         if probabilities.shape[1] == 1:
             probabilities = np.column_stack([1 - columns[:, column], columns[:, column]])
             rules[each.key] = thresholds.get(each.key)
-        is_predicted = np.array([predicted_class(own, rules[each.key]) for own in probabilities]) == each.position
+        predicted = [predicted_class(own, rules[each.key], weights.get(each.target)) for own in probabilities]
+        is_predicted = np.array(predicted) == each.position
         decisions[each.key] = is_predicted.tolist()
         known = predictions[each.key].patients
         is_right = is_predicted[known] == predictions[each.key].is_positive

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 import numpy as np
 
 from fedward.scores import CaseScores
-from fedward_protocol.classifier import classes_of, predicted_class, scored_classes
+from fedward_protocol.classifier import classes_of, predicted_class, scored_classes, weights_by_target
 from fedward_protocol.label_check.doubts import class_note
 from fedward_protocol.label_check.evidence import label_names
 from fedward_protocol.label_check.findings import Findings
@@ -49,6 +49,7 @@ def _class_doubts(scores: CaseScores, plan: Plan) -> Iterator[tuple[int, float, 
     scored = scored_classes(plan.data.targets or ())
     columns = np.reshape(scores.probabilities, (len(scores.cases), -1))
     predictions = scores.predictions()
+    weights = weights_by_target(plan.data)
     all_names = iter(label_names(plan))
     names = [[next(all_names) for _ in classes] for classes in classes_of(plan.data)]
     for each in scored:
@@ -62,6 +63,6 @@ def _class_doubts(scores: CaseScores, plan: Plan) -> Iterator[tuple[int, float, 
                 continue
             given = each.position if is_positive else 0
             note = ""
-            if predicted_class(probabilities[row], scores.thresholds[each.key]) != given:
+            if predicted_class(probabilities[row], scores.thresholds[each.key], weights.get(each.target)) != given:
                 note = class_note(own_names[given], dict(zip(own_names, probabilities[row], strict=True)))
             yield int(row), 1 - float(probabilities[row, given]), note

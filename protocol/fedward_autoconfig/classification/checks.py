@@ -33,7 +33,7 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
 
 
 def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
-    """Copy the linear head's settings and the decision thresholds from `model.initial` to a job that only evaluates.
+    """Copy the linear head's settings and the decision rule from `model.initial` to a job that only evaluates.
 
     Every task has such a function, which returns whether the job segments the same regions as the earlier model. A
     classifier has no regions, so this one always returns False.
@@ -42,6 +42,8 @@ def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statisti
     _check_head(draft, earlier.plan)
     if draft.only_evaluates and draft.can_use(Capability.THRESHOLD):
         _inherit_thresholds(draft, earlier)
+    if draft.only_evaluates and draft.can_use(Capability.DECISION_WEIGHTS):
+        inherit_field(draft, "data.decisionWeights", earlier.plan.data.decision_weights or None)
     return False
 
 

@@ -32,14 +32,14 @@ def _crowds_out_a_class(pool: CombinedStatistics, target: str, steps: Sequence[i
     cases: dict[str, float] = defaultdict(float)
     influence: dict[str, float] = defaultdict(float)
     for site, own_steps in zip(pool.sites.values(), steps, strict=True):
-        for name, count in _class_counts(site, target).items():
+        for name, count in class_counts(site, target).items():
             cases[name] += count
             influence[name] += count * own_steps
     average = sum(influence.values()) / max(1, sum(cases.values()))
     return any(influence[name] < _LEAST_INFLUENCE * average * count for name, count in cases.items())
 
 
-def _class_counts(site: Statistics, target: str) -> dict[str, int]:
+def class_counts(site: Statistics, target: str) -> dict[str, int]:
     """Return a site's cases by class. A withheld count is that of the smallest class, and gets its upper limit."""
     found = site.target(target)
     classes = found.classes if found else ()

@@ -8,6 +8,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig.classification.class_shares import equalising_steps
+from fedward_autoconfig.classification.decision_weights import choose_decision_weights
 from fedward_autoconfig.classification.picture_size import (
     LESION_SIDES,
     SIDE,
@@ -98,6 +99,7 @@ def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
     """
     choose_classes(draft, pool)
+    choose_decision_weights(draft, pool)
     channels = _choose_channels(draft, pool)
     samples = draft.training_samples(pool.sites.values())
     if backbone := draft.network.whole_backbone:

@@ -138,6 +138,7 @@ class Capability(Enum):
     CENTERING_ROUNDS = Requirement(
         (0, 11), Provider.BOTH, "centering rounds", "training.differentialPrivacy.centeringRounds"
     )
+    DECISION_WEIGHTS = Requirement((0, 11), Provider.BOTH, "weights in its decision", "data.decisionWeights")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""

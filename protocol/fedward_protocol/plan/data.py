@@ -16,6 +16,9 @@ from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION, TASKS_WITH_TARG
 USUAL_VALIDATION_FRACTION = 0.2
 MOST_FOLDS = 20
 
+_Spelling = Annotated[str, Field(min_length=1, max_length=LONGEST_NAME)]
+_ClassWeights = Annotated[dict[_Spelling, Annotated[float, Field(gt=0, le=1e6)]], Field(max_length=MOST_CLASSES)]
+
 
 class LabelValue(Frozen):
     """The value of a region in a predicted label map."""
@@ -180,6 +183,19 @@ class Data(Frozen):
                 "grows or trains. Folds and declared splits stay. model.auto sets it"
             ),
             AppliesTo(bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    decision_weights: (
+        Annotated[
+            dict[_Spelling, _ClassWeights],
+            Field(
+                max_length=MOST_TARGETS,
+                description="For a target with more than two classes, a weight for each class; 1 where left out. The "
+                "class with the highest probability times weight is predicted. model.auto favours rare classes, and "
+                "{} predicts the most probable one",
+            ),
+            AppliesTo(CLASSIFICATION, bundles=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

@@ -122,6 +122,7 @@ EFFECTS: Mapping[str, Effect] = {
     "data.targets": Effect(Disclosure.ANY, SplitEffect.CASES, prediction=True, outputs=True),
     "data.lesion": Effect(Disclosure.ANY, SplitEffect.CASES, prediction=True),
     "data.unreadableCases": Effect(Disclosure.ANY, SplitEffect.CASES),
+    "data.decisionWeights": _PREDICTION,
     "data.labelValues": _TRAINING,
     "training.localEpochs": _TRAINING,
     "training.localSteps": _TRAINING,

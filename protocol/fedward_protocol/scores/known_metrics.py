@@ -52,6 +52,7 @@ METRICS = (
     Metric("auc", "AUC", "maximize", _SHARE, synonyms=("auroc", "rocauc")),
     Metric("auc_within_sites", "AUC within sites", "maximize", _SHARE),
     Metric("iou", "IoU", "maximize", _SHARE),
+    Metric("balanced_accuracy", "balanced accuracy", "maximize", _SHARE),
     Metric("sensitivity", "sensitivity", "maximize", _SHARE),
     Metric("specificity", "specificity", "maximize", _SHARE),
     Metric("accuracy", "accuracy", "maximize", _SHARE, synonyms=("acc",)),

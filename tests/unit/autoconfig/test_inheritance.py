@@ -91,7 +91,8 @@ def test_a_classifier_keeps_its_threshold_until_it_is_trained_on(thresholds, kep
 def test_a_private_head_is_scored_as_one():
     earlier = trained(hospital(), {}, data=TARGETS, training={"differentialPrivacy": {"targetEpsilon": 8}})
     training = planned(hospital(), earlier, rounds=SCORES)[0].training
-    assert (training.differential_privacy, training.penalties) == (earlier.plan.training.differential_privacy, None)
+    private = earlier.plan.training.differential_privacy.model_copy(update={"centering_rounds": None})
+    assert (training.differential_privacy, training.penalties) == (private, None)
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,10 @@ from tests.unit.operator.hub.planned_jobs import shared_plan
 from fedward_operator.api.policy import Privacy
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_operator.site.admission import violates_privacy
-from fedward_protocol.privacy.shared_noise import epsilon_alone
+from fedward_protocol.privacy.shared_noise import epsilon_alone, noise_parts
 from fedward_protocol.privacy.site_noise import site_noise
 from fedward_protocol.privacy.utility import learning_warning, noise_to_signal
+from fedward_protocol.secure_aggregation import SHARED_NOISE_EXPONENT, resolution, weight_cap
 
 CLIP = {"name": "normClip", "maxNorm": 1}
 
@@ -70,6 +71,16 @@ def test_a_small_site_shares_the_noise_of_many_features():
 def test_noise_that_would_not_reach_the_sum_is_refused(training, largest_weight, message):
     with pytest.raises(ValueError, match=message):
         site_noise(shared_plan(training=training), 10, 1, 50, largest_weight)
+
+
+def test_the_smallest_centering_step_must_keep_its_noise_too():
+    plain, centering = (shared_plan(noise={"targetEpsilon": 3} | more) for more in ({}, {"centeringRounds": 12}))
+    # This gives noise of eight quantisation steps at each site, which the last centering step scales by 0.04.
+    sensitivity = 8 * resolution(plain, SHARED_NOISE_EXPONENT) * weight_cap(plain) * noise_parts(plain) ** 0.5
+
+    assert site_noise(centering, 1, 25 * sensitivity, 50) == pytest.approx(25 * site_noise(plain, 1, sensitivity, 50))
+    with pytest.raises(ValueError, match="round the shared noise away"):
+        site_noise(centering, 1, sensitivity, 50)
 
 
 def test_the_epsilon_of_a_sites_own_part_is_that_of_a_second_accountant():

@@ -381,6 +381,20 @@ spec:
                     type: boolean
                     description: 'Hold out no drawn group that is too small to be scored under a site''s minCases: it grows
                       or trains. Folds and declared splits stay. model.auto sets it. Your own MONAI bundle ignores it'
+                  decisionWeights:
+                    type: object
+                    description: 'For a target with more than two classes, a weight for each class; 1 where left out. The
+                      class with the highest probability times weight is predicted. model.auto favours rare classes, and {}
+                      predicts the most probable one. Task: classification. Your own MONAI bundle ignores it'
+                    maxProperties: 32
+                    additionalProperties:
+                      type: object
+                      maxProperties: 64
+                      additionalProperties:
+                        type: number
+                        maximum: 1000000.0
+                        minimum: 0
+                        exclusiveMinimum: true
               sites:
                 type: object
                 description: Participating sites
@@ -1793,18 +1807,20 @@ spec:
             && (has(self.spec.data.targets) == has(oldSelf.spec.data.targets) && (!has(self.spec.data.targets) || self.spec.data.targets
             == oldSelf.spec.data.targets)) && (has(self.spec.data.lesion) == has(oldSelf.spec.data.lesion) && (!has(self.spec.data.lesion)
             || self.spec.data.lesion == oldSelf.spec.data.lesion)) && (has(self.spec.data.fitSplit) == has(oldSelf.spec.data.fitSplit)
-            && (!has(self.spec.data.fitSplit) || self.spec.data.fitSplit == oldSelf.spec.data.fitSplit)))) && (has(self.spec.sites)
-            == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study)
-            == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed)
-            == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training)
-            == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
-            ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs
-            : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs
-            == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)
-            || self.spec.training.localSteps == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) ==
-            has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal
-            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal
-            == 0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
+            && (!has(self.spec.data.fitSplit) || self.spec.data.fitSplit == oldSelf.spec.data.fitSplit)) && (has(self.spec.data.decisionWeights)
+            == has(oldSelf.spec.data.decisionWeights) && (!has(self.spec.data.decisionWeights) || self.spec.data.decisionWeights
+            == oldSelf.spec.data.decisionWeights)))) && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites)
+            || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study) == has(oldSelf.spec.study) && (!has(self.spec.study)
+            || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed) == has(oldSelf.spec.seed) && (!has(self.spec.seed)
+            || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training) == has(oldSelf.spec.training) && (!has(self.spec.training)
+            || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs) ? !has(self.spec.training.localEpochs)
+            || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs)
+            ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs == 2)) && (has(self.spec.training.localSteps)
+            == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps) || self.spec.training.localSteps
+            == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) == has(oldSelf.spec.training.proximal)
+            ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal : !has(self.spec.model.auto)
+            && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal ==
+            0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
             || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
             ? self.spec.training.batchSize == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer)
             == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)

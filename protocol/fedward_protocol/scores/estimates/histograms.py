@@ -112,7 +112,8 @@ class Histogram:
     Attributes:
         auc: The site's own AUC, from the exact scores.
         threshold: The probability from which the class counted as predicted, when the correct decisions were counted.
-        is_most_probable: Whether the class instead counted as predicted if it was its target's most probable one.
+        is_most_probable: Whether the class instead counted as predicted if it was its target's most probable one,
+            after the plan's `data.decisionWeights`.
             If neither this nor `threshold` is set, the site has not stated its rule.
         mistakes: What the missed cases were called, as far as the site has released that.
     """

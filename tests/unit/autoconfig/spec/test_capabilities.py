@@ -125,7 +125,7 @@ def test_an_obstacle_to_the_mobilenet_leaves_the_other_new_settings():
     [(["0.3.0"], None, "0.3"), (["0.4.0"], IMAGE, "image"), ([""], None, "reported")],
 )
 def test_a_warning_names_only_the_true_cause(versions, image, named_cause):
-    earlier = trained(hospital(), {"malignant": 0.25}, data=TARGETS)
+    earlier = trained(hospital(), {"malignant": 0.25}, data=TARGETS, versions=["0.10.0"])
 
     _, (warning,) = planned(hospital(), earlier, None, versions, rounds=SCORES, image=image)
 

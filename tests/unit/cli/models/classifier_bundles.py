@@ -31,7 +31,7 @@ def write_scans(folder, *, is_volume):
         colours.convert(mode).save(folder / f"{mode}.png")
 
 
-def untrained_bundle(channels, patch, trained_blocks, tmp_path, lesion=None, **args):
+def untrained_bundle(channels, patch, trained_blocks, tmp_path, lesion=None, decision_weights=None, **args):
     if not trained_blocks:
         published_backbone()
     if isinstance(trained_blocks, str):
@@ -40,6 +40,8 @@ def untrained_bundle(channels, patch, trained_blocks, tmp_path, lesion=None, **a
         plan = classifier_plan(
             (DIAGNOSIS, SHAPE), channels, args={"trained_blocks": trained_blocks, **args}, patch=patch, lesion=lesion
         )
+    weights = {"decision_weights": decision_weights}
+    plan = plan.model_copy(update={"data": plan.data.model_copy(update=weights)}) if decision_weights else plan
     tensors = read_tensors(agent.create_model(plan, tmp_path))
     head = tensors["head.weight"]  # a new one is zero, which would hide any difference
     tensors["head.weight"] = (

@@ -45,3 +45,22 @@ def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, args, 
             }
     with pytest.raises(ValueError, match="channels"):
         classifier.predict(scan, scan)
+
+
+def test_predict_and_classify_py_decide_by_the_weights(tmp_path, monkeypatch):
+    weights = {"flat": 1, "round": 100, "tall": 1}
+    bundle = untrained_bundle(("xray",), [14, 28], 1, tmp_path, decision_weights={"Shape": {"Round": 100}})
+    write_scans(tmp_path / "scans", is_volume=False)
+
+    results = api.predict(bundle, tmp_path / "scans", out=tmp_path / "out").scans
+
+    classifier = exported_classifier(bundle, monkeypatch)
+    changed = 0
+    for result in results:
+        shape = result.classes["shape"]
+        expected = max(weights, key=lambda name: weights[name] * shape.probabilities[name])
+        assert shape == api.PredictedClass(expected, shape.probabilities)
+        assert classifier.predict(result.scan)["shape"]["predicted"] == expected
+        changed += expected != max(weights, key=shape.probabilities.get)
+    assert changed
+    assert (tmp_path / "out/heat-maps.html").read_text("utf-8").count("because of its weight") == changed

@@ -1,0 +1,49 @@
+"""Weigh each class in the decision, so that a rare one can be predicted although it is seldom the most probable.
+
+The weights come from the numbers of cases in the sites' statistics, which the hub already has. They are part of the
+plan, so validation, test and prediction all decide alike. `python -m bench heads` compares the rules.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from fedward_autoconfig.classification.class_shares import class_counts
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import Draft
+from fedward_protocol.datasets.classes import class_name
+
+EXPONENT = 0.5
+
+
+def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:
+    """Choose `data.decisionWeights` for the targets with more than two classes, if some of these are rare."""
+    if draft.only_evaluates:
+        return  # the probabilities reflect the classes of the job that trained the model
+    if draft.has_noise:
+        return  # everyone with the model sees the weights, and no noise covers the numbers behind them
+    if not draft.can_use(Capability.DECISION_WEIGHTS):
+        return
+    chosen = {}
+    for target in draft.get("data.targets"):
+        cases: Counter[str] = Counter()
+        for site in pool.sites.values():
+            cases.update(class_counts(site, target["name"]))
+        weights = weights_for([cases[class_name(name)] for name in target["classes"]])
+        if len(weights) > 2 and max(weights) > 1:
+            chosen[target["name"]] = dict(zip(target["classes"], weights, strict=True))
+    if chosen:
+        reason = "rare classes count for more in the decision; set it to {} to predict the most probable class"
+        draft.choose("data.decisionWeights", chosen, reason)
+
+
+def weights_for(cases: Sequence[int], exponent: float = EXPONENT) -> list[float]:
+    """Return each class's weight, given its number of cases. The most common class has the weight 1.
+
+    A class with 0 cases was too small for any site to name, and counts like the rarest other one. The weights have one
+    significant digit, so that the other hospitals and the model's recipients learn only rough shares.
+    """
+    known = [count for count in cases if count] or [1]
+    return [float(f"{(max(known) / (count or min(known))) ** exponent:.1g}") for count in cases]

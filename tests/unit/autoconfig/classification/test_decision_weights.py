@@ -1,0 +1,85 @@
+"""Where the weights of a decision among more than two classes come from, and which jobs keep them."""
+
+import pytest
+from tests.unit.autoconfig.classification.factories import PICTURE, plan_for
+from tests.unit.autoconfig.earlier_models import SCORES, TARGETS, planned, trained
+from tests.unit.autoconfig.factories import site
+
+from fedward_operator.hub.planning import UnresolvableError
+from fedward_protocol.classifier import weights_by_target
+
+OLDER = ["0.10.0"]
+
+
+def with_cases(total=None, **counts):
+    classes = [{"name": name, "cases": cases} for name, cases in counts.items()]
+    targets = [{"name": "Diagnosis", "classes": classes}]
+    return site((300, 200), labels=(), channels=(PICTURE,), targets=targets, cases=total or sum(counts.values()))
+
+
+SKEWED = with_cases(a=810, b=50, c=10)
+WEIGHTS = {0: (1, 4, 9)}
+
+
+def test_the_cases_of_all_sites_give_the_weights():
+    assert weights_by_target(plan_for(with_cases(a=800, b=20), with_cases(A=10, b=30, c=10)).data) == WEIGHTS
+
+
+def test_one_more_patient_does_not_show_in_the_weights():
+    assert weights_by_target(plan_for(with_cases(a=810, b=51, c=10)).data) == WEIGHTS
+
+
+def test_a_withheld_count_is_estimated_and_an_unnamed_class_counts_like_the_rarest():
+    withheld = with_cases(870, a=810, b=50, c=None)
+    plan = plan_for(withheld, data={"targets": [{"name": "diagnosis", "classes": list("abcd")}]})
+
+    assert weights_by_target(plan.data) == {0: (*WEIGHTS[0], WEIGHTS[0][-1])}
+
+
+@pytest.mark.parametrize(
+    ("statistics", "given"),
+    [
+        (with_cases(a=810, b=10), {}),
+        (with_cases(a=50, b=45, c=55), {}),
+        (SKEWED, {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}),
+        (SKEWED, {"versions": OLDER}),
+    ],
+    ids=["two classes", "no rare class", "private", "older site"],
+)
+def test_other_jobs_get_no_weights(statistics, given):
+    assert b"decisionWeights" not in planned(statistics, data=TARGETS, **given)[0].canonical()
+
+
+def test_an_empty_setting_keeps_the_most_probable_class():
+    assert weights_by_target(plan_for(SKEWED, data={"decisionWeights": {}}).data) == {}
+
+
+@pytest.mark.parametrize(("versions", "expected"), [((), WEIGHTS), (OLDER, {})])
+def test_an_evaluation_decides_like_its_model_whatever_the_sites_classes(versions, expected):
+    earlier = trained(SKEWED, {}, data=TARGETS, versions=versions)
+
+    plan, warnings = planned(with_cases(a=10, b=10, c=500), earlier, rounds=SCORES)
+
+    assert weights_by_target(plan.data) == expected
+    assert not any("decisionWeights" in each for each in warnings)
+
+
+def test_an_evaluation_with_another_rule_is_warned_of():
+    earlier = trained(SKEWED, {}, data=TARGETS)
+
+    _, warnings = planned(SKEWED, earlier, rounds=SCORES, data={"decisionWeights": {}})
+
+    assert any("decisionWeights" in each for each in warnings)
+
+
+@pytest.mark.parametrize(
+    ("statistics", "weights", "cause"),
+    [
+        (SKEWED, {"grade": {"a": 2}}, "grade is no target"),
+        (SKEWED, {"diagnosis": {"x": 2}}, "no class x"),
+        (with_cases(a=50, b=10), {"diagnosis": {"b": 2}}, "threshold"),
+    ],
+)
+def test_weights_that_would_have_no_effect_are_refused(statistics, weights, cause):
+    with pytest.raises(UnresolvableError, match=cause):
+        plan_for(statistics, data={"decisionWeights": weights})
