@@ -43,7 +43,7 @@ from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.training.pretrained import find_weights
 from fedward_node.trainer.programs.private_sums import PrivateSums
-from fedward_protocol.classifier import logit_counts
+from fedward_protocol.classifier import head_inputs, logit_counts
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
 
@@ -125,7 +125,6 @@ class Study:
         self._target = target
         self.sites = {each.name: hold_out_test_patients(each, folder / "data" / each.name) for each in hospitals}
         self._tests = [site.with_name("test") for site in self.sites.values()]
-        self._features: dict[str, np.ndarray] = {}
 
     def run(self, name: str, sites: Mapping[str, Path], *options: str) -> dict[str, float]:
         """Train, and score `predictions.csv`; or return what an earlier call stored."""
@@ -170,7 +169,7 @@ class Study:
         examples = [each for split in splits for each in split.training + (split.validation if with_validation else [])]
         model = make_pipeline(StandardScaler(), LogisticRegression(C=0.01, max_iter=500))
         model.fit([each.kept for each in examples], [each.classes[0] for each in examples])
-        features, classes = self._test_cases()
+        features, classes = self._test_cases(plan)
         return float(roc_auc_score(classes, model.decision_function(features)))
 
     def other_draws(self, name: str, sites: Mapping[str, Path]) -> Iterator[Row]:
@@ -183,7 +182,7 @@ class Study:
             fits.append(
                 PrivateFit(*map(np.array, columns), [each.patient for each in examples], [1], PrivateSums(plan))
             )
-        features, classes = self._test_cases()
+        features, classes = self._test_cases(plan)
         scores = []
         models = []
         for _ in range(DRAWS):
@@ -213,26 +212,26 @@ class Study:
             copy_cases(own, site, self._target)
         return sites
 
-    def _test_cases(self) -> tuple[np.ndarray, list[int]]:
-        plan = read_plan(self.folder / "quick")  # the simulated sites have another name for the channel
+    def _test_cases(self, plan: Plan) -> tuple[np.ndarray, list[int]]:
+        # The simulated sites have another name for the channel.
+        plan = read_plan(self.folder / "quick").model_copy(update={"model": plan.model})
         examples = [each for test in self._tests for each in self._load(test, plan, is_external=True).test]
         return np.array([each.kept for each in examples]), [each.classes[0] for each in examples]
 
     def _load(self, site: Path, plan: Plan, *, is_external: bool = False):
         """Read a dataset as its trainer does. Each picture's features are computed once, and kept in a file."""
-        stored = self.folder / "features.pickle"
-        if not self._features:
-            self._compute = FrozenFeatures(plan, find_weights(DINOV2_SMALL), torch.device("cpu"))
-            self._features = pickle.loads(stored.read_bytes()) if stored.exists() else {}
+        stored = self.folder / f"features-{head_inputs(plan)}.pickle"  # a private head has other features
+        compute = FrozenFeatures(plan, find_weights(DINOV2_SMALL), torch.device("cpu"))
+        features = pickle.loads(stored.read_bytes()) if stored.exists() else {}
 
         def keep(case, scan):
             name = next(iter(case.files)).name
-            if name not in self._features:
-                self._features[name] = self._compute(pictures_of_scan(scan, plan))
-            return self._features[name]
+            if name not in features:
+                features[name] = compute(pictures_of_scan(scan, plan))
+            return features[name]
 
         split = load_examples(site, plan.data, plan.data.wanted_classes, plan.seed, keep, is_external=is_external)
-        stored.write_bytes(pickle.dumps(self._features))
+        stored.write_bytes(pickle.dumps(features))
         return split
 
 

@@ -4,6 +4,7 @@
 breast-ultrasound. PARTS are separated by commas, and the default is `cubes,nodules,ultrasound,whole-ultrasound`:
 
     NAME        one of `JOBS`, as `--effort quick` plans it. NAME:112 sets the side of its pictures.
+    NAME:last   the same, and the head that reads only the last block.
     NAME:run    the CPU time of one `fedward run`.
     predicted   the ultrasound's test patients, with drawn masks and with those of a segmentation.
     memory      the peak memory of `fedward predict` for a cube, and for that cube in a made-up CT of full size.
@@ -18,7 +19,7 @@ import hashlib
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -38,7 +39,7 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.classification.inference import FrozenFeatures
-from fedward_imaging.classification.logistic import log_losses
+from fedward_imaging.classification.logistic import log_losses, log_probabilities
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.classified_cases import load_examples
@@ -46,7 +47,8 @@ from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.doubts.limits import first_rows
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.pretrained import find_weights
-from fedward_protocol.classifier import case_features
+from fedward_protocol.classifier import WIDTH, head_inputs, logit_counts
+from fedward_protocol.dinov2_sizes import LEVELS
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.profiles import VALIDATION_PROFILE
@@ -55,6 +57,7 @@ from fedward_protocol.tensors import write_tensors
 FOLDS = 5
 FEWEST_SCORED = 400
 """A smaller dataset is divided several times, until about so many cases have been scored."""
+LAST_BLOCK = "model.network.args.multi_level=false"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,12 +75,31 @@ class Job:
         return ["--effort=quick", f"--target={self.target}", *([f"--lesion={self.lesion}"] if self.lesion else [])]
 
 
+@dataclass(frozen=True, slots=True)
+class Cases:
+    """All sites' cases, with a row for each in every array. `sizes` has the lesions' numbers of voxels."""
+
+    features: np.ndarray
+    classes: np.ndarray
+    patients: np.ndarray
+    sites: np.ndarray
+    sizes: np.ndarray
+
+    def __getitem__(self, rows: np.ndarray) -> Cases:
+        return Cases(self.features[rows], self.classes[rows], self.patients[rows], self.sites[rows], self.sizes[rows])
+
+    def of_last_block(self) -> Cases:
+        """Return the cases with the last block's class token and mean token, which multi-level features include."""
+        tokens = self.features.reshape(len(self.features), -1, len(LEVELS), 3, WIDTH)
+        return replace(self, features=tokens[:, :, -1, :2].reshape(len(tokens), -1))
+
+
 JOBS = {
     "cubes": Job("nodule-cubes", "suspicion=low,high", "nodule", least_auc=0.82),
     "whole-cubes": Job("nodule-cubes", "suspicion=low,high"),
     "texture": Job("nodule-cubes", "texture=hazy,solid", "nodule"),
     "nodules": Job("nodules", "rating", least_auc=0.88, is_outlined=True),
-    "ultrasound": Job("breast-ultrasound", "diagnosis", "lesion"),
+    "ultrasound": Job("breast-ultrasound", "diagnosis", "lesion", least_auc=0.89),
     "whole-ultrasound": Job("breast-ultrasound", "diagnosis"),
 }
 
@@ -102,15 +124,22 @@ def rows(
             with TemporaryDirectory() as run:
                 seconds = cpu_seconds(*FEDWARD, "run", *named, *job.options, "--out", run)
             yield Row(f"CPU time: {name}", seconds / 60, "min")
+        elif variant == "last":
+            cases = read_cases(sites, plan := planned(job, sites, ""), folder / "features", is_outlined=job.is_outlined)
+            yield from cross_validate(name, cases, plan)
+            last = mean_auc(cases.of_last_block(), planned(job, sites, "", LAST_BLOCK))
+            yield Row("AUC with the last block alone", last)
         else:
-            yield from cross_validate(name, sites, planned(job, sites, variant), folder / "features")
+            plan = planned(job, sites, variant)
+            yield from cross_validate(
+                name, read_cases(sites, plan, folder / "features", is_outlined=job.is_outlined), plan
+            )
 
 
-def planned(job: Job, sites: Sequence[Path], side: str) -> Plan:
+def planned(job: Job, sites: Sequence[Path], side: str, *settings: str) -> Plan:
     """Return the job's automatic plan, with another side of the pictures if one is given."""
-    request = Request(
-        None, {site.name: site for site in sites}, effort="quick", targets=[job.target], lesion=job.lesion
-    )
+    named = {site.name: site for site in sites}
+    request = Request(None, named, effort="quick", targets=[job.target], lesion=job.lesion, overrides=list(settings))
     plan = configure_job(request.job(), lambda _: None).plan()
     if not side:
         return plan
@@ -118,48 +147,77 @@ def planned(job: Job, sites: Sequence[Path], side: str) -> Plan:
     return plan.model_copy(update={"training": plan.training.model_copy(update={"patch": patch})})
 
 
-def cross_validate(name: str, sites: Sequence[Path], plan: Plan, store: Path) -> Iterator[Row]:
-    """Yield the mean AUC of the folds, and beside it that of the lesion's number of voxels alone."""
-    job = JOBS[name]
+def read_cases(sites: Sequence[Path], plan: Plan, store: Path, *, is_outlined: bool = False) -> Cases:
+    """Read the sites as their trainers do. Each picture's features are computed once, and kept in `store`."""
     store.mkdir(parents=True, exist_ok=True)
     frozen = FrozenFeatures(plan, find_weights(DINOV2_SMALL), torch.device("cpu"))
 
     def describe(_: Case, scan: Scan) -> tuple[np.ndarray, int]:
         pictures = pictures_of_scan(scan, plan)
-        stored = store / f"{hashlib.sha256(pictures.numpy().tobytes()).hexdigest()}.npy"
+        stored = store / f"{hashlib.sha256(pictures.numpy().tobytes()).hexdigest()}-{head_inputs(plan)}.npy"
         if not stored.exists():
             np.save(stored, frozen(pictures))
-        return np.load(stored), np.count_nonzero(scan.image if job.is_outlined else scan.labels)
+        return np.load(stored), np.count_nonzero(scan.image if is_outlined else scan.labels)
 
-    splits = (load_examples(site, plan.data, plan.data.wanted_classes, 0, describe, is_external=True) for site in sites)
-    examples = [each for split in splits for each in split.test]
-    features, sizes = map(np.array, zip(*(each.kept for each in examples), strict=True))
-    classes = np.array([each.classes for each in examples])
-    patients = np.array([each.patient for each in examples])
-    aucs = []
-    of_sizes = []
-    for seed in range(max(1, round(FEWEST_SCORED / len(examples)))):
-        for known, test in folds(classes, patients, seed):
-            tensors = fit_head(features[known], classes[known], patients[known], plan)
-            aucs.append(roc_auc_score(classes[test, 0], head.logits_of(features[test], tensors)[:, 0]))
-            of_sizes.append(roc_auc_score(classes[test, 0], sizes[test]))
-    measure = f"AUC: {name}, {len(examples)} cases at {plan.training.patch[0]} pixels"
-    yield Row(measure, float(np.mean(aucs)), "", job.least_auc, at_least=True)
+    cases = []
+    for site in sites:
+        for example in load_examples(site, plan.data, plan.data.wanted_classes, 0, describe, is_external=True).test:
+            features, size = example.kept
+            cases.append((features, example.classes, example.patient, site.name, size))
+    return Cases(*map(np.array, zip(*cases, strict=True)))
+
+
+def cross_validate(name: str, cases: Cases, plan: Plan) -> Iterator[Row]:
+    """Yield the mean AUC of the folds, and beside it that of the lesion's number of voxels alone."""
+    aucs = fold_aucs(cases, plan)
+    measure = f"AUC: {name}, {len(cases.classes)} cases at {plan.training.patch[0]} pixels"
+    yield Row(measure, float(np.mean(aucs)), "", JOBS[name].least_auc, at_least=True)
     yield Row("its standard deviation between folds", float(np.std(aucs, ddof=1)))
-    if sizes.any():
+    if cases.sizes.any():
+        of_sizes = [roc_auc_score(test.classes[:, 0], test.sizes) for _, test in repeated_folds(cases)]
         yield Row("AUC of the lesion's size alone", float(np.mean(of_sizes)))
 
 
-def folds(classes: np.ndarray, patients: np.ndarray, seed: int) -> Iterator[tuple[np.ndarray, np.ndarray]]:
-    """Yield the positions of the cases outside and inside each fold of the patients."""
-    return StratifiedGroupKFold(FOLDS, shuffle=True, random_state=seed).split(classes, classes[:, 0], patients)
+def fold_aucs(cases: Cases, plan: Plan) -> list[float]:
+    return [auc_of(fit_head(known, plan), test, plan) for known, test in repeated_folds(cases)]
 
 
-def fit_head(features: np.ndarray, classes: np.ndarray, patients: np.ndarray, plan: Plan) -> head.Tensors:
+def mean_auc(cases: Cases, plan: Plan) -> float:
+    return float(np.mean(fold_aucs(cases, plan)))
+
+
+def probabilities_of(tensors: head.Tensors, cases: Cases, plan: Plan) -> list[np.ndarray]:
+    """Return each target's probabilities (cases, classes)."""
+    logits = head.logits_of(cases.features, tensors)
+    return [np.exp(each) for each in log_probabilities(logits, logit_counts(plan.data))]
+
+
+def auc_of(tensors: head.Tensors, cases: Cases, plan: Plan) -> float:
+    """Return the mean AUC of the classes that the cases have, each against the rest."""
+    aucs = []
+    for probabilities, classes in zip(probabilities_of(tensors, cases, plan), cases.classes.T, strict=True):
+        aucs += [roc_auc_score(classes == each, probabilities[:, each]) for each in np.unique(classes)]
+    return float(np.mean(aucs))
+
+
+def repeated_folds(cases: Cases) -> Iterator[tuple[Cases, Cases]]:
+    for seed in range(max(1, round(FEWEST_SCORED / len(cases.classes)))):
+        yield from folds(cases, seed)
+
+
+def folds(cases: Cases, seed: int) -> Iterator[tuple[Cases, Cases]]:
+    """Yield the cases outside and inside each fold of the patients."""
+    splitter = StratifiedGroupKFold(FOLDS, shuffle=True, random_state=seed)
+    for outside, inside in splitter.split(cases.classes, cases.classes[:, 0], cases.patients):
+        yield cases[outside], cases[inside]
+
+
+def fit_head(cases: Cases, plan: Plan) -> head.Tensors:
     """Take a job's rounds, and return the head with the best log loss on a fifth of the patients, who do not train."""
-    training, validation = next(folds(classes, patients, 0))
-    fit = exact_fit.ExactFit(features[training], classes[training], [1])
-    tensors = exact_fit.first_tensors(features.shape[1], 1)
+    training, validation = next(folds(cases, 0))
+    counts = logit_counts(plan.data)
+    fit = exact_fit.ExactFit(training.features, training.classes, counts)
+    tensors = exact_fit.first_tensors(cases.features.shape[1], sum(counts))
     heads = []
     losses = []
     for number in range(plan.rounds.count + 1):
@@ -167,7 +225,7 @@ def fit_head(features: np.ndarray, classes: np.ndarray, patients: np.ndarray, pl
             fit.take_round(tensors, number, exact_fit.penalty_in(number, plan.rounds.count, plan.training.penalties))
         if number % plan.evaluation.every == 0:
             heads.append({name: values.copy() for name, values in tensors.items()})
-            losses.append(log_losses(head.logits_of(features[validation], tensors), classes[validation], [1]).mean())
+            losses.append(log_losses(head.logits_of(validation.features, tensors), validation.classes, counts).mean())
             if len(losses) - np.argmin(losses) > plan.rounds.patience:
                 break
     return heads[np.argmin(losses)]
@@ -177,7 +235,7 @@ def memory(site: Path, plan: Plan, folder: Path) -> Iterator[Row]:
     """Predict a site's first cube, alone and inside a noisy body with padded corners. The head is untrained."""
     model = Folder(folder / "model")
     model.make()
-    tensors = exact_fit.first_tensors(case_features(plan.data, plan.training), 1)
+    tensors = exact_fit.first_tensors(head_inputs(plan), 1)
     write_tensors(model.model, tensors | {VALIDATION_PROFILE: first_rows(regions=0)})
     write_classifier_bundle(model, plan, {})
     x, y = np.indices((512, 512)) / 512 - 0.5

@@ -1,7 +1,8 @@
 """How well a model's statistics tell the scans that trained it from other scans of the same hospitals.
 
-`python -m bench membership SOURCE` takes the folder above the public datasets. Each row is the mean AUC over random
-draws of the patients. An attacker has the scan in question, and with "references" further scans of those hospitals.
+`python -m bench membership SOURCE [heads]` takes the folder above the public datasets; `heads` measures only the linear
+head. Each row is the mean AUC over random draws of the patients. An attacker has the scan in question, and with
+"references" further scans of those hospitals.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ from fedward_protocol.pretrained import DINOV2_SMALL
 
 THIRTEEN_SITES = (24, 11, 7, 7, 6, 5, 5, 5, 4, 4, 3, 3, 3)
 SIDE = 112
-PENALTIES = (10, 3, 1, 0.3)
+PENALTIES = (60, 18, 6, 1.8)
 ROUNDS = 20 * len(PENALTIES)
 STEPS = 160
 RIDGES = (0.1, 3)
@@ -50,10 +51,13 @@ Attacks = Iterator[tuple[str, np.ndarray]]
 """The name of each attack, and its score of every scan, which is higher for a likely member."""
 
 
-def rows(source: str = "") -> Iterator[Row]:
+def rows(source: str = "", part: str = "") -> Iterator[Row]:
     if not Path(source, "breast-ultrasound").is_dir():
         sys.exit("name the folder above the public datasets: python -m bench membership SOURCE")
     pictures, masks, classes = read_ultrasound(Path(source, "breast-ultrasound"))
+    yield from of_heads(pictures, classes)
+    if part == "heads":
+        return
     describe = ScanFeatures(find_encoder())
     features = np.stack([describe(each[None]) for each in pictures])
     for sizes in ([3], [11], [15], [24], [60], THIRTEEN_SITES, [60] * 3):
@@ -61,7 +65,6 @@ def rows(source: str = "") -> Iterator[Row]:
     brains = np.stack([describe(each) for each in read_brains(Path(source, "brain-tumour"))])
     for sizes in ([3], [15], [24]):
         yield from measure("brain", partial(on_profiles, brains), len(brains), sizes, draws=20)
-    yield from of_heads(pictures, classes)
     for size in (24, 180):
         yield from of_network(pictures, masks, features, size)
 
@@ -69,7 +72,7 @@ def rows(source: str = "") -> Iterator[Row]:
 def of_heads(pictures: torch.Tensor, classes: np.ndarray) -> Iterator[Row]:
     """Measure a linear head, on smaller pictures than a job would use."""
     pictures = functional.avg_pool2d(pictures, 2)
-    backbone = Backbone(pictures.shape[2:], depth=12).eval()
+    backbone = Backbone(pictures.shape[2:], depth=12, multi_level=True).eval()
     backbone.load_published(find_weights(DINOV2_SMALL))
     features = backbone.describe(pictures).numpy()
     for sizes in ([10], [24], [180]):
@@ -160,10 +163,10 @@ def on_head(features: np.ndarray, classes: np.ndarray, sites: list[np.ndarray], 
     mean = unrounded(delivered[head.MEAN][KEPT], step, kept[references], len(used))
     yield from on_mean("delivered means, knowing the rounding", mean, kept, references)
     yield "weights", -np.abs(special.expit(head.logits_of(features, tensors)[:, 0]) - classes)
-    whitened = whitening(inputs[references])
+    whiten = whitening(inputs[references])
     for name, sums in (("solver", tensors["solver.changes"][:, 0]), ("all updates", np.stack(gradients))):
         yield name, share_in_span(inputs, sums)
-        yield f"{name}, whitened references", share_in_span(inputs @ whitened, sums @ whitened)
+        yield f"{name}, whitened references", share_in_span(whiten(inputs), whiten(sums))
 
 
 def on_validation(values: np.ndarray, gains: np.ndarray, sites: list[np.ndarray], references: np.ndarray) -> Attacks:
@@ -281,9 +284,11 @@ def ridge(references: np.ndarray, share: float = RIDGES[0]) -> float:
     return share * float(np.square(references).sum(axis=0).mean())
 
 
-def whitening(references: np.ndarray) -> np.ndarray:
-    sizes, directions = np.linalg.eigh(references.T @ references)
-    return directions / np.sqrt(sizes + ridge(references))
+def whitening(references: np.ndarray) -> Callable[[np.ndarray], np.ndarray]:
+    """Return a function that whitens rows up to a constant factor, without a matrix of all pairs of features."""
+    _, sizes, directions = np.linalg.svd(references, full_matrices=False)
+    shrinking = 1 - 1 / np.sqrt(1 + np.square(sizes) / ridge(references))
+    return lambda rows: rows - (rows @ directions.T * shrinking) @ directions
 
 
 def share_in_span(inputs: np.ndarray, sums: np.ndarray) -> np.ndarray:

@@ -15,7 +15,8 @@ from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.datasets.classes import class_name
 
-EXPONENT = 0.5
+EXPONENT = 1.0
+"""The inverse share maximises the sum of the sensitivities, as the threshold of two classes does."""
 
 
 def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:

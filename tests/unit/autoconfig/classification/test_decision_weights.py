@@ -18,7 +18,7 @@ def with_cases(total=None, **counts):
 
 
 SKEWED = with_cases(a=810, b=50, c=10)
-WEIGHTS = {0: (1, 4, 9)}
+WEIGHTS = {0: (1, 20, 80)}
 
 
 def test_the_cases_of_all_sites_give_the_weights():

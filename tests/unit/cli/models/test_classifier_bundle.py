@@ -48,8 +48,8 @@ def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, args, 
 
 
 def test_predict_and_classify_py_decide_by_the_weights(tmp_path, monkeypatch):
-    weights = {"flat": 1, "round": 100, "tall": 1}
-    bundle = untrained_bundle(("xray",), [14, 28], 1, tmp_path, decision_weights={"Shape": {"Round": 100}})
+    weights = {"flat": 1, "round": 1, "tall": 100}
+    bundle = untrained_bundle(("xray",), [14, 28], 1, tmp_path, decision_weights={"Shape": {"Tall": 100}})
     write_scans(tmp_path / "scans", is_volume=False)
 
     results = api.predict(bundle, tmp_path / "scans", out=tmp_path / "out").scans

@@ -95,6 +95,7 @@ def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(wei
     settings = [
         "data.targets=[{name: diagnosis}]",
         "model.network={name: DINOv2, pretrained: facebook/dinov2-small, args: {trained_blocks: 0}}",
+        "model.network.args.multi_level=true",
         "training={patch: [224, 224], penalties: [0.1]}",
         "data.modalities=[image]",
     ]
