@@ -58,6 +58,8 @@ _STRONGEST_PENALTY = 3000
 The weakest penalty is a thousandth of the strongest, so scikit-learn's C runs from 0.0003 to 0.3. With
 multi-level features, the penalties grow like the number of features.
 """
+_LARGEST_PENALTY = 1000
+"""The limit of `training.penalties`, which only a few cases reach."""
 _ROUNDS_PER_PENALTY = 20
 _RELIABLE_VALIDATION = 0.9
 """The least probability of a released validation score with which a linear head tries several penalties."""
@@ -302,7 +304,8 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
             "to tune it"
         )
     widening = _case_features(draft) / _case_features(draft, multi_level=False)
-    strongest = round(2 * math.log10(widening * _STRONGEST_PENALTY / sum(samples))) - (_PENALTIES - count) // 2
+    scale = min(widening * _STRONGEST_PENALTY / sum(samples), _LARGEST_PENALTY)
+    strongest = round(2 * math.log10(scale)) - (_PENALTIES - count) // 2
     penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
     penalties = draft.choose("training.penalties", penalties, reason)
     reason = f"{_ROUNDS_PER_PENALTY} rounds per penalty match a fit on pooled data; each round sends one gradient"

@@ -45,6 +45,10 @@ def test_the_penalties_grow_with_the_features():
     assert (narrow.training.penalties[0], plan_for(site).training.penalties[0]) == (10, 100)
 
 
+def test_the_penalties_of_very_few_cases_stay_within_their_limit():
+    assert plan_for(hospital(cases=6)).training.penalties[0] <= 1000
+
+
 @pytest.mark.parametrize("rounds", [{}, SCORES])
 @pytest.mark.parametrize(("versions", "features"), [(OLDER, LAST_BLOCK), ((), FOUR_BLOCKS)])
 def test_a_job_keeps_the_features_of_its_initial_model(versions, features, rounds):
