@@ -9,8 +9,10 @@ from dataclasses import dataclass
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.decision import predicted_class as predicted_class
 from fedward_protocol.dinov2_sizes import COLOURS as COLOURS
 from fedward_protocol.dinov2_sizes import DEPTH as DEPTH
+from fedward_protocol.dinov2_sizes import LEVELS
 from fedward_protocol.dinov2_sizes import PATCH_SIDE as PATCH_SIDE
 from fedward_protocol.dinov2_sizes import WIDTH as WIDTH
 from fedward_protocol.networks.row import WholeBackbone
@@ -21,6 +23,12 @@ FIRST_STEP = 3
 """The round of L-BFGS's first step on a linear head. Earlier rounds average the features' statistics and a gradient."""
 SOLVER = "solver."
 """The prefix of a linear head's tensors that only training needs."""
+SOLVER_MEMORY = 32
+"""The number of earlier steps that L-BFGS keeps."""
+HEAD_COPIES = 2 * SOLVER_MEMORY + 4
+"""How many arrays of a linear head's size a model with that solver has: steps, gradients, and the head itself."""
+MULTI_LEVEL_DEPTH = -LEVELS[0]
+"""The fewest blocks of a backbone whose classifier is multi-level."""
 HEAD_TENSORS = ("head.", "features.", "squares.", SOLVER)
 """The prefixes of all tensors of a linear head."""
 METRICS = ("auc", "accuracy", "log_loss")
@@ -38,6 +46,7 @@ class Architecture(BaseModel):
         depth: The number of the backbone's blocks that are used, from the first.
         trained_blocks: How many of the last used blocks are fine-tuned; with 0 only a linear head is trained.
         slice_axis: The axis along which a volume is cut into slices.
+        multi_level: Whether the head reads four blocks and also the centre of the image, instead of the last block.
     """
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
@@ -45,6 +54,7 @@ class Architecture(BaseModel):
     depth: int = Field(DEPTH, ge=1, le=DEPTH)
     trained_blocks: int = Field(0, ge=0, le=DEPTH)
     slice_axis: int = Field(2, ge=0, le=2)
+    multi_level: bool = False
 
     @property
     def is_frozen(self) -> bool:
@@ -130,17 +140,23 @@ def logit_counts(data: Data) -> list[int]:
     return [1 if len(classes) == 2 else len(classes) for classes in classes_of(data)]
 
 
-def slice_features(data: Data) -> int:
-    """Return the number of features of one picture or slice."""
-    return 2 * WIDTH * -(-len(data.modalities) // COLOURS)
+def slice_features(data: Data, *, multi_level: bool = False) -> int:
+    """Return the number of features of one picture or slice; `multi_level` is that of the `Architecture`."""
+    vectors = 3 * len(LEVELS) if multi_level else 2
+    return vectors * WIDTH * -(-len(data.modalities) // COLOURS)
 
 
-def case_features(data: Data, training: Training) -> int:
+def case_features(data: Data, training: Training, *, multi_level: bool = False) -> int:
     """Return the number of features of one case, which are the inputs of the classifier's linear head.
 
     A volume has twice as many as a picture: the mean and the maximum of each feature over its slices.
     """
-    return slice_features(data) * (2 if has_volumes(training) else 1)
+    return slice_features(data, multi_level=multi_level) * (2 if has_volumes(training) else 1)
+
+
+def head_inputs(plan: Plan) -> int:
+    """Return the number of features that a job's linear head reads."""
+    return case_features(plan.data, plan.training, multi_level=architecture_of(plan.model).multi_level)
 
 
 def has_volumes(training: Training) -> bool:
@@ -172,20 +188,24 @@ def thresholds_by_target(data: Data, thresholds: Mapping[str, float]) -> dict[in
     return {each.target: thresholds[each.key] for each in scored if each.key in thresholds}
 
 
-def predicted_class(probabilities: Iterable[float], threshold: float | None) -> int:
-    """Return the index of the predicted class.
-
-    With a threshold, it is 1 if the second probability reaches the threshold, and otherwise 0. Without one, it is the
-    index of the highest probability.
-    """
-    values = list(probabilities)
-    return values.index(max(values)) if threshold is None else int(values[1] >= threshold)
+def weights_by_target(data: Data) -> dict[int, tuple[float, ...]]:
+    """Return the weights of the classes in their order, by the index of each target in `data.decisionWeights`."""
+    given = {class_name(name): weights for name, weights in (data.decision_weights or {}).items()}
+    found = {}
+    for number, target in enumerate(data.targets or ()):
+        if own := given.get(class_name(target.name)):
+            by_class = {class_name(name): weight for name, weight in own.items()}
+            found[number] = tuple(by_class.get(class_name(name), 1.0) for name in target.classes or ())
+    return found
 
 
 def explained_class(probabilities: Iterable[float], predicted: int) -> int:
     """Return the index of the class whose heat map is shown with a prediction. It is usually the predicted class."""
+    values = list(probabilities)
+    if len(values) > 2:
+        return predicted
     # Just below a high threshold, the positive class is the probable one, and the other has only the background.
-    return max(predicted, predicted_class(probabilities, None))
+    return max(predicted, predicted_class(values, None))
 
 
 def given_thresholds(data: Data) -> dict[str, float]:
@@ -193,6 +213,14 @@ def given_thresholds(data: Data) -> dict[str, float]:
     targets = data.targets or ()
     given = {each.key: targets[each.target].threshold for each in scored_classes(targets)}
     return {key: threshold for key, threshold in given.items() if threshold is not None}
+
+
+def show_choice(classes: Sequence[str], weights: Sequence[float] | None) -> str:
+    """Return which class is predicted without a threshold: "the most probable of flat, round, tall"."""
+    if weights is None:
+        return f"the most probable of {', '.join(classes)}"
+    factors = ", ".join(f"{name} × {weight:g}" for name, weight in zip(classes, weights, strict=True))
+    return f"the class with the highest weighted probability ({factors})"
 
 
 def show_threshold(threshold: float) -> str:
@@ -233,6 +261,7 @@ def unused_fields(model: Model, training: Training) -> set[str]:
 def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[str, str]]:
     """Yield the path of each invalid or contradictory field of a classification job, with cause and remedy."""
     yield from _target_conflicts(data)
+    yield from (("data.decisionWeights", text) for text in _faults_of_weights(data))
     network = model.network or Network()
     known = network_names(lambda row: row.task.has_targets)
     if network.name not in known:
@@ -278,6 +307,8 @@ def _frozen_blocks_conflicts(model: Model, network: Network, training: Training)
         return
     if architecture.trained_blocks > architecture.depth:
         yield "model.network.args.trained_blocks", f"the backbone has {architecture.depth} blocks; lower it"
+    if architecture.multi_level and architecture.depth < MULTI_LEVEL_DEPTH:
+        yield "model.network.args.multi_level", f"needs a depth of at least {MULTI_LEVEL_DEPTH}; set it to false"
     needs_weights = architecture.is_frozen or network.pretrained is not None
     if needs_weights and not network.row.fits(network.pretrained):
         yield "model.network.pretrained", f"set it to {network.row.required_weights.name}, the weights of this network"
@@ -302,6 +333,21 @@ def _target_conflicts(data: Data) -> Iterator[tuple[str, str]]:
             yield "data.targets", f"{target.name} has more than two classes, so it takes no threshold; remove it"
     if sum(logit_counts(data)) > _MOST_SCORED_CLASSES:
         yield "data.targets", f"a job takes {_MOST_SCORED_CLASSES} classes at most; divide the targets among several"
+
+
+def _faults_of_weights(data: Data) -> Iterator[str]:
+    targets = {class_name(target.name): target for target in data.targets or ()}
+    for name, weights in (data.decision_weights or {}).items():
+        target = targets.get(class_name(name))
+        if target is None:
+            yield f"{name} is no target; use one of {', '.join(each.name for each in targets.values())}"
+            continue
+        classes = target.classes or ()
+        unknown = [each for each in weights if class_name(each) not in map(class_name, classes)]
+        if len(classes) == 2:
+            yield f"{name} has two classes, so it takes no weights; set its threshold in data.targets"
+        elif classes and unknown:
+            yield f"{name} has no class {unknown[0]}; use one of {', '.join(classes)}"
 
 
 def _head_conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:

@@ -22,6 +22,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
     """Return `classify.py` with its modules, settings, requirements and licence, by path."""
     architecture = classifier.architecture_of(plan.model)
     by_target = classifier.thresholds_by_target(plan.data, thresholds)
+    weights = classifier.weights_by_target(plan.data)
     counts = classifier.logit_counts(plan.data)
     row = plan.model.network_row
     settings = {
@@ -33,8 +34,9 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
         "slice_axis": architecture.slice_axis,
         "lesion": plan.data.lesion,
         "depth": architecture.depth,
+        "multi_level": architecture.multi_level,
         "is_frozen": architecture.is_frozen,
-        "features": classifier.slice_features(plan.data),
+        "features": classifier.slice_features(plan.data, multi_level=architecture.multi_level),
         "mobilenet_channels": len(plan.data.modalities) if classifier.trains_all_layers(plan.model) else None,
         "backbone": f"{row.module.rpartition('.')[2]}:{row.whole_backbone.class_name}" if row.whole_backbone else None,
         "targets": [
@@ -43,6 +45,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
                 "classes": target.classes,
                 "logits": counts[number],
                 "threshold": by_target.get(number),
+                "weights": weights.get(number),
             }
             for number, target in enumerate(plan.data.targets or ())
         ],

@@ -90,7 +90,7 @@ def decisions(result: Result) -> list[str]:
     targets = result.decision_rule.targets if result.decision_rule else ()
     for target in targets:
         if len(target.classes) != 2:
-            sentences.append(f"{target.name}: the model predicts the most probable of {', '.join(target.classes)}.")
+            sentences.append(f"{target.name}: the model predicts {target.choice}.")
             continue
         negative, positive = target.classes
         if thresholds.tabulated(targets):

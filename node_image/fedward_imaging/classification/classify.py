@@ -33,6 +33,7 @@ from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork,
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets.voxels.lesion_box import largest_lesion
 from fedward_imaging.io.grids import Grid, coincide, nifti_affine
+from fedward_protocol.decision import predicted_class
 
 
 def _class_beside(name: str) -> Any:
@@ -57,11 +58,12 @@ class Classifier:
         weights = Path(bundle, "models/model.safetensors")
         self._tensors = load_file(weights)
         self._layers: Layers | None = None
+        multi_level = settings.get("multi_level", False)
         if not settings["is_frozen"]:
             sizes = (settings["patch"], settings["depth"], settings["features"], sum(self._counts))
             name = settings.get("backbone")
             backbone = _class_beside(name)(len(settings["channels"])) if name else None
-            self._layers = Layers(*sizes, settings.get("mobilenet_channels"), backbone)
+            self._layers = Layers(*sizes, settings.get("mobilenet_channels"), backbone, multi_level=multi_level)
             own = self._layers.state_dict()
             trained = {name: self._tensors[name] for name, each in own.items() if each.is_floating_point()}
             self._layers.load_state_dict(own | trained)
@@ -70,7 +72,7 @@ class Classifier:
         published = weights if is_published(self._tensors) else weights.with_name("dinov2-small.safetensors")
         if not published.exists():
             raise FileNotFoundError(f"save model.safetensors of facebook/dinov2-small as {published}")
-        self._backbone = Backbone(settings["patch"][:2], settings["depth"]).eval()
+        self._backbone = Backbone(settings["patch"][:2], settings["depth"], multi_level=multi_level).eval()
         self._backbone.load_published(published)
 
     def predict(
@@ -92,8 +94,8 @@ class Classifier:
             raise ValueError("the model's output is not finite; check the scan for NaN")
         results = {}
         for target, logarithms in zip(settings["targets"], log_probabilities(logits, self._counts), strict=True):
-            values, threshold = np.exp(logarithms[0]).tolist(), target["threshold"]
-            position = values.index(max(values)) if threshold is None else int(values[1] >= threshold)
+            values = np.exp(logarithms[0]).tolist()
+            position = predicted_class(values, target["threshold"], target.get("weights"))
             probabilities = dict(zip(target["classes"], values, strict=True))
             results[target["name"]] = {"predicted": target["classes"][position], "probabilities": probabilities}
         return results

@@ -10,19 +10,23 @@ from fedward_cli import api
 
 pytestmark = pytest.mark.torch
 
+MULTI_LEVEL = {"depth": 7, "multi_level": True}
+
 
 @pytest.mark.parametrize(
-    ("channels", "patch", "trained_blocks"),
+    ("channels", "patch", "trained_blocks", "args"),
     [
-        (("CT",), [28, 14, 3], 0),
-        (("T2",), [28, 14, 3], 1),
-        (("red", "green", "blue"), [28, 14], 1),
-        (("xray",), [14, 28], 1),
-        (("red", "green", "blue"), [48, 32], "all of a MobileNet"),
+        (("CT",), [28, 14, 3], 0, {}),
+        (("CT",), [28, 14, 3], 0, MULTI_LEVEL),
+        (("T2",), [28, 14, 3], 1, {}),
+        (("red", "green", "blue"), [28, 14], 1, {}),
+        (("xray",), [14, 28], 1, {}),
+        pytest.param(("xray",), [14, 28], 1, MULTI_LEVEL, marks=pytest.mark.thorough),
+        (("red", "green", "blue"), [48, 32], "all of a MobileNet", {}),
     ],
 )
-def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, tmp_path, monkeypatch):
-    bundle = untrained_bundle(channels, patch, trained_blocks, tmp_path)
+def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, args, tmp_path, monkeypatch):
+    bundle = untrained_bundle(channels, patch, trained_blocks, tmp_path, **args)
     write_scans(tmp_path / "scans", is_volume=len(patch) == 3)
     results = {each.case: each for each in api.predict(bundle, tmp_path / "scans", out=tmp_path / "out").scans}
 
@@ -40,3 +44,22 @@ def test_classify_py_agrees_with_predict(channels, patch, trained_blocks, tmp_pa
             }
     with pytest.raises(ValueError, match="channels"):
         classifier.predict(scan, scan)
+
+
+def test_predict_and_classify_py_decide_by_the_weights(tmp_path, monkeypatch):
+    weights = {"flat": 1, "round": 1, "tall": 100}
+    bundle = untrained_bundle(("xray",), [14, 28], 1, tmp_path, decision_weights={"Shape": {"Tall": 100}})
+    write_scans(tmp_path / "scans", is_volume=False)
+
+    results = api.predict(bundle, tmp_path / "scans", out=tmp_path / "out").scans
+
+    classifier = exported_classifier(bundle, monkeypatch)
+    changed = 0
+    for result in results:
+        shape = result.classes["shape"]
+        expected = max(weights, key=lambda name: weights[name] * shape.probabilities[name])
+        assert shape == api.PredictedClass(expected, shape.probabilities)
+        assert classifier.predict(result.scan)["shape"]["predicted"] == expected
+        changed += expected != max(weights, key=shape.probabilities.get)
+    assert changed
+    assert (tmp_path / "out/heat-maps.html").read_text("utf-8").count("because of its weight") == changed
