@@ -23,11 +23,12 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
     if job.training.penalties and 0 < job.rounds < FIRST_STEP:
         yield "rounds.count", f"a linear head takes its first step in round {FIRST_STEP}; give 20 for each penalty"
     private = job.training.differential_privacy
-    if private and 0 < job.rounds <= len(private.centering_steps):
+    centering_rounds = len(private.centering_steps) if private else 0
+    if 0 < job.rounds <= centering_rounds:
         yield "training.differentialPrivacy.centeringRounds", "leaves no round for training; raise rounds.count"
-    patient_rounds = (job.patience or FIRST_STEP) * job.evaluation.every
-    if job.training.penalties and job.rounds and patient_rounds < FIRST_STEP:
-        yield "rounds.patience", f"it would run out before a linear head's first step in round {FIRST_STEP}; raise it"
+    first_step = FIRST_STEP if job.training.penalties else centering_rounds + 1
+    if job.rounds and job.patience and job.patience * job.evaluation.every < first_step:
+        yield "rounds.patience", f"it would run out before a linear head's first step in round {first_step}; raise it"
     if job.evaluation.metric not in ("", *classifier.METRICS):
         yield "evaluation.metric", f"a classifier reports {', '.join(classifier.METRICS)}; choose one of them"
 

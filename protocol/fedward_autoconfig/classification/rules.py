@@ -344,7 +344,10 @@ def _choose_private_head(draft: Draft, samples: list[int]) -> None:
     rounds = draft.choose(
         "rounds.count", rounds, "each round is one noisy gradient step on all patients; more would add little"
     )
-    if rounds >= _FEWEST_PRIVATE_ROUNDS and draft.can_use(Capability.CENTERING_ROUNDS):
+    # The score cannot improve before the centre is found, so early stopping must wait for longer than that.
+    patient_rounds = (draft.get("rounds.patience") or rounds) * (draft.get("evaluation.every") or rounds)
+    has_time = rounds >= _FEWEST_PRIVATE_ROUNDS and patient_rounds > _CENTERING_ROUNDS
+    if has_time and draft.can_use(Capability.CENTERING_ROUNDS):
         reason = "shrinking steps find the centre of the features with less noise than a mean, at the same ε"
         draft.choose("training.differentialPrivacy.centeringRounds", _CENTERING_ROUNDS, reason)
 

@@ -93,3 +93,19 @@ def test_an_older_site_can_evaluate_a_private_head():
 def test_a_head_that_cannot_be_trained_is_refused(given, field):
     with pytest.raises(UnresolvableError, match=field):
         plan_for(hospital(), **given)
+
+
+@pytest.mark.parametrize(("every", "patience", "rounds"), [(2, 6, None), (2, 7, 12), (None, 1, 12)])
+def test_early_stopping_does_not_end_a_private_head_before_it_has_its_centre(every, patience, rounds):
+    evaluation = {"every": every} if every else {}
+
+    plan = plan_for(hospital(), training=PRIVATE, rounds={"patience": patience}, evaluation=evaluation)
+
+    assert plan.training.differential_privacy.centering_rounds == rounds
+
+
+def test_patience_that_the_given_centering_rounds_would_use_up_is_refused():
+    training = {"differentialPrivacy": {"targetEpsilon": 8, "centeringRounds": 12}}
+
+    with pytest.raises(UnresolvableError, match=r"rounds\.patience.*round 13"):
+        plan_for(hospital(), training=training, rounds={"patience": 6}, evaluation={"every": 2})
