@@ -6,7 +6,6 @@ plan, so validation, test and prediction all decide alike. `python -m bench head
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 
 from fedward_autoconfig.classification.class_shares import class_counts
@@ -27,12 +26,11 @@ def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:
         return  # everyone with the model sees the weights, and no noise covers the numbers behind them
     if not draft.can_use(Capability.DECISION_WEIGHTS):
         return
+    min_cases = max((each.min_cases for each in draft.site_sizes), default=0)
     chosen = {}
     for target in draft.get("data.targets"):
-        cases: Counter[str] = Counter()
-        for site in pool.sites.values():
-            cases.update(class_counts(site, target["name"]))
-        weights = weights_for([cases[class_name(name)] for name in target["classes"]])
+        cases = _estimated_cases(pool, target["name"], min_cases)
+        weights = weights_for([cases.get(class_name(name), 0) for name in target["classes"]])
         if len(weights) > 2 and max(weights) > 1:
             chosen[target["name"]] = dict(zip(target["classes"], weights, strict=True))
     if chosen:
@@ -40,7 +38,25 @@ def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:
         draft.choose("data.decisionWeights", chosen, reason)
 
 
-def weights_for(cases: Sequence[int], exponent: float = EXPONENT) -> list[float]:
+def _estimated_cases(pool: CombinedStatistics, target: str, min_cases: int) -> dict[str, float]:
+    """Return the cases of all sites for each class that any of them names.
+
+    A site names no class with fewer than `min_cases` patients, and most of a rare class may be hidden that way. Such a
+    class gets half of that limit, as far as the site has cases that its counts leave out.
+    """
+    counts = [class_counts(site, target) for site in pool.sites.values()]
+    cases: dict[str, float] = {name: sum(own.get(name, 0) for own in counts) for named in counts for name in named}
+    for site, own in zip(pool.sites.values(), counts, strict=True):
+        found = site.target(target)
+        uncounted = site.cases - sum(each.cases or 0 for each in found.classes) if found else site.cases
+        half_of_limit = min_cases / 2 * site.cases / max(1, site.patients)
+        unnamed = cases.keys() - own.keys()
+        for name in unnamed:
+            cases[name] += min(half_of_limit, max(0, uncounted) / len(unnamed))
+    return cases
+
+
+def weights_for(cases: Sequence[float], exponent: float = EXPONENT) -> list[float]:
     """Return each class's weight, given its number of cases. The most common class has the weight 1.
 
     A class with 0 cases was too small for any site to name, and counts like the rarest other one. The weights have one

@@ -36,6 +36,22 @@ def test_a_withheld_count_is_estimated_and_an_unnamed_class_counts_like_the_rare
     assert weights_by_target(plan.data) == {0: (*WEIGHTS[0], WEIGHTS[0][-1])}
 
 
+def test_a_class_that_most_sites_are_too_small_to_name_is_not_taken_for_much_rarer_than_it_is():
+    # Each site has 60, 20 and 4 cases, except one with 5 of the last. The true weights are 1, 3 and 780 / 53.
+    sites = [with_cases(a=60, b=20, c=5), *[with_cases(84, a=60, b=None)] * 12]
+
+    (weights,) = weights_by_target(plan_for(*sites, min_cases=5).data).values()
+
+    assert weights[:2] == (1, 3)
+    assert 0.5 < weights[2] / (780 / 53) < 2
+
+
+def test_a_site_whose_counts_add_up_hides_no_rare_cases():
+    sites = [SKEWED, *[with_cases(a=10, b=10)] * 9]
+
+    assert weights_by_target(plan_for(*sites, min_cases=5).data) == {0: (1, 6, 90)}
+
+
 @pytest.mark.parametrize(
     ("statistics", "given"),
     [
