@@ -6,8 +6,9 @@
 # `Classifier.pictures` in bundle/classify.py shows how they are chosen, scaled and resized.
 #
 # It returns the probability of each class, one target after the other, as bundle/configs/classifier.json lists them.
-# If a target has a `threshold` there, predict its second class from that probability on, and otherwise the most
-# probable class.
+# If a target has a `threshold` there, predict its second class from that probability on, and otherwise its first.
+# If it has `weights`, predict the class with the highest probability times weight. With neither, predict the most
+# probable class. `predicted_class` in bundle/decision.py applies these rules.
 
 import sys
 

@@ -22,6 +22,7 @@ _LABELS = {
     "data.testFraction": "test",
     "data.fold": "test",
     "data.fitSplit": "fitted split",
+    "data.decisionWeights": "class weights",
     "model.script.entry": "program",
     "model.network.name": "network",
     "model.network.args.trained_blocks": "tuned blocks",
@@ -47,7 +48,12 @@ _LABELS = {
     "transport.encoding": "encoding",
 }
 """The fields that matter, in the order of the table. Those that a plan lacks or ignores get no row."""
-_TURNED_OFF = {"training.proximal": 0, "training.resize": False, "transport.encoding": "fp32"}
+_TURNED_OFF: dict[str, object] = {
+    "data.decisionWeights": {},
+    "training.proximal": 0,
+    "training.resize": False,
+    "transport.encoding": "fp32",
+}
 _SIZES = ("training.spacing", "training.patch")
 _SHARES = ("data.validationFraction", "data.testFraction")
 _GIVEN = "set in the job"
@@ -142,6 +148,8 @@ def _value(field: str, value: Any, plan: Mapping[str, Any]) -> str:
         return f"up to {value}"
     if field in _SHARES:
         return f"{100 * value:.3g} % of patients"
+    if field == "data.decisionWeights":
+        return f"up to {max((each for own in value.values() for each in own.values()), default=1):g}"
     if field == "data.fold":
         return f"fold {value['number']} of {value['count']}"
     if field in _SIZES:

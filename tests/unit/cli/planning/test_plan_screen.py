@@ -61,3 +61,13 @@ def test_the_screen_has_the_split_and_the_terms_of_pretrained_weights(data, test
     text = " ".join(" ".join(plan_screen({"plan": plan}, {}, 80)).split())
 
     assert all(part in text for part in ("validation 20 %", f"test {test}", "non-commercial"))
+
+
+@pytest.mark.parametrize(("weights", "rows"), [({"grade": {"low": 1.0, "high": 20.0}}, ["up to 20"]), ({}, [])])
+def test_the_weights_of_a_decision_are_shown(weights, rows):
+    plan = shown_plan(make_plan())
+    plan["data"]["decisionWeights"] = weights
+
+    screen = "\n".join(plan_screen({"plan": plan}, {}, 80))
+
+    assert re.findall(r"(?m)^class weights +(.+?)  ", screen) == rows
