@@ -159,9 +159,14 @@ class JobState:
     """The secure aggregation of the open or closing round; None if the job uses none."""
     latest: events.Model | None = None
     previous: events.Model | None = None
-    selection: Selection = field(default_factory=Selection)
+    best: events.Model | None = None
+    """The model that is final if the job ends now."""
+    best_score: float | None = None
+    """The best model's score over the sites that scored it; None until a score has selected a model."""
     best_thresholds: Mapping[str, float] = field(default_factory=dict)
     """The threshold of each class of `data.targets`."""
+    evaluations_without_gain: int = 0
+    """The number of consecutive evaluations that did not improve on the best model."""
     last_round: int = 0
     """The plan's last round, or the one after which its patience or the privacy budgets ran out."""
     scores: Mapping[str, float] = field(default_factory=dict)
@@ -176,6 +181,8 @@ class JobState:
     initial: events.Model | None = None
     tested: frozenset[str] | None = None
     """The sites that have tested the best model; None until it is selected."""
+    best_parts: Mapping[str, int] | None = None
+    """By site, its last aggregated round up to that of the best model."""
     evaluated_round: int | None = None
     """The round of the model on which `scores` were measured."""
     label_evidence: Mapping[str, Evidence] = field(default_factory=dict)
@@ -199,36 +206,18 @@ class JobState:
     closed_rounds_s: float = 0.0
     """The seconds of all rounds that have ended."""
     timed_validation: TimedValidation | None = None
+    fallback: events.Model | None = None
+    """The model that counts as the best one while there is no score."""
+    selection: Selection = field(default_factory=Selection)
+    """The models that can become final. `_with_selection` derives the fields about the best model from it."""
     validated_round: int | None = None
     """The round of the last model that any site has scored."""
-
-    @property
-    def best(self) -> events.Model | None:
-        """The model that is final if the job ends now."""
-        chosen = self.selection.chosen
-        return chosen.model if chosen else None
-
-    @property
-    def best_score(self) -> float | None:
-        """The best model's score over the sites that scored it; None until a score has selected a model."""
-        return self.selection.best.score if self.selection.best else None
-
-    @property
-    def best_parts(self) -> Mapping[str, int] | None:
-        """By site, its last aggregated round up to that of the best model."""
-        chosen = self.selection.chosen
-        return chosen.last_rounds if chosen else None
 
     @property
     def best_sites(self) -> ModelSites:
         """The sites that made and scored the best model."""
         chosen = self.selection.chosen
         return chosen.sites if chosen else ModelSites()
-
-    @property
-    def evaluations_without_gain(self) -> int:
-        """The number of consecutive evaluations that did not improve on the best model."""
-        return self.selection.without_gain
 
     @property
     def awaits_samples(self) -> bool:
@@ -520,9 +509,8 @@ def _score_delivered(state: JobState, reports: Mapping[str, Evaluated]) -> JobSt
         name: site if WITHHELD in site.metrics else replace(site, metrics={}) for name, site in state.sites.items()
     }
     selection = state.selection.settled(state.plan)
-    return _score(
-        _select_anew(replace(state, sites=sites, selection=selection)), selection.chosen, reports, is_last=True
-    )
+    settled = _with_selection(replace(state, sites=sites), selection)
+    return _score(_select_anew(settled), selection.chosen, reports, is_last=True)
 
 
 def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
@@ -538,12 +526,12 @@ def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
 
 
 def _take_model(state: JobState, event: events.ModelMade) -> JobState:
-    state = replace(state, selection=replace(state.selection, compares_sites=event.compares_sites))
+    state = _with_selection(state, replace(state.selection, compares_sites=event.compares_sites))
     if state.closed is not None:  # only now, because a round with secure aggregation may be closed again
         state = _time_round(_score_round(state, state.closed), state.closed, event.at)
     counted = state.closed.counted if state.closed is not None else ()
     selection = state.selection.with_model(event, counted, state.plan, state.dismissed_sites)
-    state = replace(state, latest=event.model, previous=state.latest, selection=selection)
+    state = _with_selection(replace(state, latest=event.model, previous=state.latest), selection)
     if event.model.round == 0:
         return replace(state, initial=event.model)
     parts = {
@@ -619,13 +607,27 @@ def _end_training(state: JobState, event: events.BudgetsSpent) -> JobState:
     return _select_anew(state)
 
 
+def _with_selection(state: JobState, selection: Selection) -> JobState:
+    """Return the state with another selection, and with what follows from it about the best model."""
+    chosen = selection.chosen
+    return replace(
+        state,
+        selection=selection,
+        best=chosen.model if chosen else None,
+        best_score=selection.best.score if selection.best else None,
+        best_parts=chosen.last_rounds if chosen else None,
+        evaluations_without_gain=selection.without_gain,
+        fallback=selection.fallback.model if selection.fallback else None,
+    )
+
+
 def _select_anew(state: JobState) -> JobState:
     """Restart the selection of the best model, because a site has begun or ceased to send its scores.
 
     Scores with and without that site's patients cannot be compared.
     """
-    unselected = replace(state, selection=state.selection.without_scores(state.plan), best_thresholds={}, held_out={})
-    return replace(unselected, scores={}, evaluated_round=None, validated_round=None)
+    unselected = _with_selection(state, state.selection.without_scores(state.plan))
+    return replace(unselected, best_thresholds={}, held_out={}, scores={}, evaluated_round=None, validated_round=None)
 
 
 def _judge_labels(state: JobState, summaries: Mapping[str, pb.Summaries]) -> JobState:
@@ -668,10 +670,10 @@ def _score(
     selection = state.selection.with_validation(model, reports, state.plan, state.dismissed_sites)
     best = selection.best
     if best is None or best is state.selection.best:
-        return replace(state, selection=selection)
+        return _with_selection(state, selection)
     chosen = thresholds(list(best.reports.values())) if state.plan.data.has_classes else {}
     held_out = _held_out(state.plan, _summaries_of(best.reports))
-    return replace(state, selection=selection, best_thresholds=chosen, held_out=held_out)
+    return replace(_with_selection(state, selection), best_thresholds=chosen, held_out=held_out)
 
 
 def _summaries_of(reports: Mapping[str, Evaluated]) -> dict[str, pb.Summaries]:
