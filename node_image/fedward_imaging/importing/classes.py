@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from operator import attrgetter
@@ -13,6 +13,7 @@ from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS, class_columns, with_class_columns
+from fedward_imaging.datasets.tables.column_matching import Aspect
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, split_in
 from fedward_imaging.datasets.tables.row_selection import (
     NamedRow,
@@ -139,6 +140,7 @@ class HospitalTable:
             return Joined({}, {})
         entries = {entry.row.line: entry for entry in self.entries}
         without_row = selection.unselected
+        targets = self._target_columns.values()
         rows: dict[int, list[_Entry]] = defaultdict(list)
         unselected: dict[str, list[Cells]] = defaultdict(list)
         for row, _, scans, _ in named:
@@ -147,11 +149,13 @@ class HospitalTable:
             for scan in selected:
                 rows[scan].append(self._for_side(entry, scan, selection))
             for scan in scans & without_row:
-                unselected[subjects[scan].case].append(entry.cells)
+                # Without its header, nothing shows that a row does not describe a scan.
+                unselected[subjects[scan].case] += [entry.cells] if subjects[scan].header else []
             if not entry.accession and len({subjects[scan].study_uid for scan in selected}) > 1:
                 message = "a row labels all studies of its patient; to label one, add a column accession_number"
                 report.notes.add(entry.place, message)
-        return Joined({subjects[scan].case: self._agreed(own, report) for scan, own in rows.items()}, unselected)
+        cells = {subjects[scan].case: self._agreed(own, targets, report) for scan, own in rows.items()}
+        return Joined(cells, unselected)
 
     @property
     def _whole(self) -> Table:
@@ -201,8 +205,10 @@ class HospitalTable:
             report.notes.add(subjects[scan].case, f"no row labels a scan, because none fits it in {selecting}")
         for column, lines in selection.doubts.items():
             name = table.columns[column]
+            # Every release has kept the study and its date.
+            needs_header = selection.suspected[column] not in (Aspect.DATE, Aspect.VISIT)
             for line in lines:
-                if all(subjects[scan].header for scan in selection.scans[line]):
+                if not needs_header or all(subjects[scan].header for scan in selection.scans[line]):
                     message = (
                         f'a row labels all scans of its patient or study, because its "{name}" is blank, or the DICOM '
                         f"files do not show it; if that is wrong, correct the table, or the classes in {TABLE}"
@@ -219,7 +225,7 @@ class HospitalTable:
         others = [self._whole.columns[column] for column, scans in selection.other_side.items() if scan in scans]
         return replace(entry, cells=_with_cells(entry.cells, dict.fromkeys(others, ""))) if others else entry
 
-    def _agreed(self, entries: Sequence[_Entry], report: ImportReport) -> Cells:
+    def _agreed(self, entries: Sequence[_Entry], targets: Collection[int], report: ImportReport) -> Cells:
         """Merge the table rows that belong to one case into one value for each column.
 
         If the rows contradict each other in any column, report that, and return empty values for all columns.
@@ -228,17 +234,17 @@ class HospitalTable:
         for entry in entries:
             for column, value in entry.cells.items():
                 if value and cells.get(column) and class_name(value) != class_name(cells[column]):
-                    message = f"rows give one study different values for {column}{self._advice(entries)}"
+                    message = f"rows give one study different values for {column}{self._advice(entries, targets)}"
                     for each in entries:
                         report.problems.add(each.place, message)
                     return dict.fromkeys(entry.cells, "")
                 cells[column] = cells.get(column) or value
         return cells
 
-    def _advice(self, entries: Sequence[_Entry]) -> str:
+    def _advice(self, entries: Sequence[_Entry], targets: Collection[int]) -> str:
         """Return the end of the message about contradictory rows."""
         rows = [entry.row for entry in entries]
-        names = differing_columns(self._whole, rows, self.keys, self._target_columns.values())
+        names = differing_columns(self._whole, rows, self.keys, targets)
         if not names:
             return "; keep one"
         return (

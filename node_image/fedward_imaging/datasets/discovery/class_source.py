@@ -150,4 +150,5 @@ def _unless_repeated(
         len(pairs) == len(own) == len(theirs) == len(folders) > 1 and own.isdisjoint(theirs) and "" not in theirs
     )
     is_asked = not own.isdisjoint(map(class_name, wanted[target]))
-    return None if pairs and (is_same or (is_renamed and not is_asked)) else reading
+    # Folders by which a column selects, such as left and right, are no classes even if each has only one.
+    return None if pairs and (is_same or (is_renamed and not is_asked and not reading.selects)) else reading

@@ -14,7 +14,7 @@ from functools import cache, cached_property, partial
 
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.tables import scan_facts
-from fedward_imaging.datasets.tables.scan_facts import BOTH, NOTHING, ScanFacts, tokens_of
+from fedward_imaging.datasets.tables.scan_facts import BOTH, LEFT, NOTHING, RIGHT, ScanFacts, tokens_of
 from fedward_imaging.datasets.tables.table import Row
 from fedward_imaging.datasets.words import Words
 from fedward_protocol.datasets.classes import written_class
@@ -40,7 +40,7 @@ class Aspect(StrEnum):
 
 
 _NUMBERED = "(id|uid|instanceuid|no|nr|num|number|nummer|index|idx|name|code|label)"
-_ORGAN = "(eye|breast|knee|hip|ear|kidney|auge|brust|knie|oeil|ojo)"
+_ORGAN = "(eye|breast|knee|hip|ear|kidney|auge|brust|knie|oeil|ojo|olho|occhio)"
 _HEADINGS = {
     Aspect.SIDE: re.compile(
         rf"(image|scan|body|{_ORGAN})?(side|laterality|seite|lateralität|lado|côté){_NUMBERED}?|{_ORGAN}"
@@ -284,21 +284,33 @@ class Column:
 
 
 def sides_of_scans(groups: Sequence[Group]) -> dict[int, Values]:
-    """Return each scan's side: that of its header, or else of its description or path.
+    """Return each scan's side: that of its header, or else of its description or path."""
+    in_header = {scan: scan_facts.sides_in_cell(each.side) for group in groups for scan, each in group.facts.items()}
+    names = {scan: own for group in groups for scan, own in group.names.items()}
+    by_word = {scan: in_header[scan] or scan_facts.side_in_names(names[scan], with_letters=False) for scan in names}
+    by_letter = {scan: in_header[scan] or scan_facts.letter_in_names(names[scan]) for scan in names}
+    by_either = {scan: by_word[scan] or by_letter[scan] for scan in names}
+    # In left/P01_OD.png and left/P01_OS.png, the folder says something else than the scan's side.
+    if _has_pair(groups, by_letter) and not _has_pair(groups, by_word):
+        return {scan: by_letter[scan] or by_word[scan] for scan in names}
+    if _has_pair(groups, by_either):
+        return by_either
+    # The letters of a few scans may be the initials of patients.
+    if 2 * sum(map(bool, by_either.values())) <= len(names):
+        return by_word
+    if NOTHING.union(*by_either.values()) == BOTH:
+        return by_either
+    # If all scans have one side, only a plain letter counts, because L1 and L2 may also be lesions.
+    return {scan: by_either[scan] if any(map(_ends_in_side, names[scan])) else by_word[scan] for scan in names}
 
-    A letter in a name counts only if the scans then have both sides, because L1 and L2 may also be lesions.
-    """
 
-    def sides(*, with_letters: bool) -> dict[int, Values]:
-        return {
-            scan: scan_facts.sides_in_cell(facts.side)
-            or scan_facts.side_in_names(group.names[scan], with_letters=with_letters)
-            for group in groups
-            for scan, facts in group.facts.items()
-        }
+def _has_pair(groups: Sequence[Group], sides: Mapping[int, Values]) -> bool:
+    """Return whether any patient has a scan of each side."""
+    return any({LEFT, RIGHT} <= {sides[scan] for scan in group.scans} for group in groups)
 
-    found = sides(with_letters=True)
-    return found if NOTHING.union(*found.values()) == BOTH else sides(with_letters=False)
+
+def _ends_in_side(name: Words) -> bool:
+    return bool(name) and name[-1] in ("l", "r", "od", "os")
 
 
 def numbers_in(cell: str) -> Values:

@@ -5,8 +5,8 @@ A row describes all scans of its patient or study, unless another column selects
 - its cells are sides or views, and the scans' headers or paths show these;
 - it is named like a study's date, a visit, a series, an image or a slice, and fits a scan. A column that is only
   called date, or whose numbers have no label in the paths, must fit one for at least half of the patients;
-- it has any other name, and its words tell apart the scans of most patients, or its dates those of nearly all. Bare
-  numbers and letters never do, because a grade or a reader would fit P01_1.png and P01_2.png just as well.
+- it has any other name, and tells apart the scans of nearly all patients, or of most if each of its words fits a scan.
+  Bare numbers and letters never do, because a grade or a reader would fit P01_1.png and P01_2.png just as well.
 
 If a column seems meant to select and cannot, its rows describe all scans, and the caller must say so.
 """
@@ -44,8 +44,17 @@ _OF_PERSON = re.compile("handed|dominan|händig|haendig|preferred|writing")
 """Matches the heading of a column whose left and right describe the person, and not a scan."""
 _BLANK = re.compile(r"|n/?a|nan|<na>|null|none|keine?|-+|#n/?[a-z]", re.IGNORECASE)
 _SHORT_NUMBER = re.compile(r"-?\d{1,3}([.,]\d+)?")
-_OF_SIDE = re.compile(r"(.* )?(side|laterality|\w*seite)|(affected|study|index|examined) (eye|breast|knee|hip|ear)")
+_OF_SIDE = re.compile(
+    r"(.* )?(side|laterality|\w*seite)|(affected|study|index|examined) (eye|breast|knee|hip|ear)"
+    r"|is (left|right)( \w+)?|left|right"
+)
 """Matches a heading that suggests a side, although perhaps not the scan's."""
+_OF_HEART = re.compile("ventri|atri|bundle|heart|coronary")
+"""Matches a target whose left or right is a part of the heart, which a scan of either eye may predict."""
+_OF_RANGE = re.compile(r"(first|last|start|end) (slice|frame)|(slice|frame) (start|end|from|to)")
+"""Matches the heading of one end of a range of slices. Only a range within one cell selects."""
+_MOST_VISITS_PER_ROW = 4
+"""If unlabelled numbers give more visits than this for each one with a row, they count slices or frames."""
 _MOST_SIDE_CODES = 3
 _ANY_DATE = ("date", "datum")
 _SAMPLED_GROUPS = 100
@@ -73,6 +82,7 @@ class RowSelection:
         doubts: for each column that seems meant to select, the lines of the rows in which it cannot.
         other_side: for the column of a target such as glaucoma_left, the scans of the other side.
         named: the rows with their scans before the selection.
+        suspected: for each column in `doubts`, what it seems to select by.
     """
 
     scans: dict[int, frozenset[int]]
@@ -80,6 +90,7 @@ class RowSelection:
     doubts: dict[int, set[int]] = field(default_factory=lambda: defaultdict(set))
     other_side: dict[int, frozenset[int]] = field(default_factory=dict)
     named: Sequence[NamedRow] = ()
+    suspected: dict[int, Aspect] = field(default_factory=dict)
 
     @property
     def unselected(self) -> frozenset[int]:
@@ -174,8 +185,12 @@ class _Rule:
         candidates = {column.position: column for column in others if self._may_select(column)}
         # Several columns can hold sides or dates, but only one of them is the scan's.
         rivals: dict[Aspect | int, list[Match]] = defaultdict(list)
+        unsure: dict[int, Aspect] = {}
         for column in candidates.values():
             for match in self._matches(column):
+                if self._may_be_chance(column, match):
+                    unsure[column.position] = match.aspect
+                    continue
                 is_shared = match.aspect in (Aspect.SIDE, Aspect.VIEW, Aspect.DATE)
                 rivals[match.aspect if is_shared else column.position].append(match)
         chosen = [self._best(matches, candidates) for matches in rivals.values()]
@@ -187,10 +202,14 @@ class _Rule:
         used = {match.column for match in chosen}
         for column in candidates.values():
             aspect = Aspect.SIDE if self._may_hold_sides(column) else aspect_of(column.heading)
-            if column.position not in used and aspect not in rivals and self._is_meant(column, aspect):
+            aspect = Aspect.SLICE if _OF_RANGE.fullmatch(" ".join(tokens_of(column.heading))) else aspect
+            aspect = unsure.get(column.position, aspect)
+            is_suspected = column.position in unsure or self._is_meant(column, aspect)
+            if column.position not in used and aspect not in rivals and is_suspected:
                 unsettled = (group for group in self.groups if self._is_unsettled(column, aspect, group))
                 lines = {row.line for group in unsettled for row in group.rows}
                 selection.doubts[column.position] |= lines & wide if chosen else lines
+                selection.suspected[column.position] = aspect
         selection.doubts = {column: lines for column, lines in selection.doubts.items() if lines}
 
     def _column(self, position: int) -> Column:
@@ -304,7 +323,15 @@ class _Rule:
             matches = column.by_each_number(kind)
             # Any small number fits some of the paths by chance.
             likely = (match for match in matches if match.narrowed and 2 * match.hits >= match.judged)
-            yield (match for match in likely if not self._divides_study(match))
+            yield (match for match in likely if not self._divides_study(match) and not self._is_sparse(column, match))
+
+    def _is_sparse(self, column: Column, match: Match) -> bool:
+        """Return whether a column of visits would fit only a few scans, as a week does among numbered frames."""
+        if match.aspect is not Aspect.VISIT or self._declared(column):
+            return False
+        picked = frozenset().union(*match.picked.values())
+        scans = sum(len(group.scans) for group in self.groups if not picked.isdisjoint(group.scans))
+        return _MOST_VISITS_PER_ROW * len(picked) < scans
 
     def _divides_study(self, match: Match) -> bool:
         """Return whether a column of visits would fit only some scans of a study, as a series' folder number does."""
@@ -316,7 +343,7 @@ class _Rule:
         return False
 
     def _fits(self, column: Column, match: Match) -> bool:
-        """Return whether a column fits the scans too well for a coincidence."""
+        """Return whether a column fits the scans well enough to select, or at least for a warning."""
         if class_name(column.heading) in _ANY_DATE and not self._declared(column):
             return 2 * match.hits >= match.judged > 0  # it may be that of a biopsy, which some had on the same day
         if self._is_meant(column, aspect_of(column.heading)):
@@ -324,9 +351,21 @@ class _Rule:
             return match.hits > 0 and (is_exact or match.narrowed > 0 or 2 * match.hits >= match.judged)
         several = sum(len(group.scans) > 1 and bool(_cells_of(column, group)) for group in self.groups)
         is_telling = 2 * match.narrowed >= several or self._rank(column) > 0
-        # Many patients have a scan on the day of their diagnosis, but few have one that is named like a cell by chance.
-        least = 0.5 if match.aspect is Aspect.NAME else _NEARLY_ALL
-        return match.narrowed > 0 and is_telling and match.hits >= least * match.judged
+        return match.narrowed > 0 and is_telling and 2 * match.hits >= match.judged
+
+    def _may_be_chance(self, column: Column, match: Match) -> bool:
+        """Return whether a column of any name fits many patients, but too few to select."""
+        if match.aspect is Aspect.SIDE or self._is_meant(column, aspect_of(column.heading)):
+            return False
+        if match.hits >= _NEARLY_ALL * match.judged:
+            return False
+        if match.aspect is not Aspect.NAME:
+            return True  # many patients have a scan on the day of their diagnosis
+        # The stages T1 and T2 fit the names of sequences, but T3 fits no scan of any patient.
+        fitting = {class_name(column.cells[line]) for line, scans in match.picked.items() if scans}
+        if self._rank(column) or any(len(tokens_of(cell)) > 2 for cell in fitting):
+            return False  # a UID or a file's name never fits by chance
+        return any(class_name(column.cells[line]) not in fitting for line in match.picked)
 
     def _refuse_codes(self, column: Column) -> None:
         """Refuse sides such as 1 and 2 if it matters, because studies differ in which of them is left."""
@@ -354,11 +393,12 @@ class _Rule:
 
     def _apply(self, match: Match, column: Column, selection: RowSelection) -> None:
         picked = dict(match.picked)
+        selection.suspected[column.position] = match.aspect
         is_declared = bool(self._declared(column))
         is_usually_shown = is_declared or 2 * len(match.blind) < len(self.groups)
         for group in match.blind:
             if self._is_unsettled(column, match.aspect, group):
-                lines = {row.line for row in group.rows if row.line in column.cells} - picked.keys()
+                lines = {row.line for row in group.rows if row.line in column.cells and row.line not in picked}
                 if is_usually_shown:
                     picked |= dict.fromkeys(lines, frozenset())
                 else:
@@ -393,12 +433,13 @@ class _Rule:
         return any(columns.class_in(row.cells[column]) for column in self.targets)
 
     def _narrow_sided_targets(self, selection: RowSelection) -> None:
-        """Keep a target such as glaucoma_left from the right eye, if the table also has glaucoma_right."""
+        """Keep a target such as glaucoma_left from the right eye. An abbreviation needs a twin, as OS has in OD."""
         headings = [_split_side(heading) for heading in self.table.columns]
         for target in self.targets:
             side, rest = headings[target]
             is_ignored = self.description.selecting_columns.get(class_name(self.table.columns[target])) is False
-            if side and (BOTH - side, rest) in headings and not is_ignored:
+            has_side = (BOTH - side, rest) in headings or _names_side_of_scan(self.table.columns[target])
+            if side and has_side and not is_ignored:
                 sides = sides_of_scans(self.groups)
                 if others := frozenset(scan for scan, own in sides.items() if own == BOTH - side):
                     selection.other_side[target] = others
@@ -407,6 +448,11 @@ class _Rule:
 
 def _suggests_side(column: Column) -> bool:
     return _OF_SIDE.fullmatch(" ".join(tokens_of(column.heading))) is not None
+
+
+def _names_side_of_scan(heading: str) -> bool:
+    is_of_other = any(pattern.search(class_name(heading)) for pattern in (_OF_PERSON, _OF_HEART))
+    return bool(scan_facts.sides_among(tokens_of(heading))) and not is_of_other
 
 
 def _cells_of(column: Column, group: Group) -> set[str]:

@@ -26,7 +26,7 @@ _SIDE_WORDS = {
         r"|r(cc|mlo|xccl)"
     ),
 }
-_SIDE_LETTERS = {LEFT: re.compile("l|lt|le|li|os|sin"), RIGHT: re.compile("r|rt|re|od|dex")}
+_SIDE_LETTERS = {LEFT: re.compile("l|lt|le|li|os|og|oe|oi|sin"), RIGHT: re.compile("r|rt|re|od|dex")}
 _BOTH_WORDS = re.compile(r"both|bilat\w*|beid\w+|bds|amb[ao]s")
 _BOTH_LETTERS = re.compile("b|bl|bil|ou|lr|rl")
 _VIEW = re.compile(r"[lr]?(cc|mlo|xccl|xccm)|(ml|lm|ap|pa)")
@@ -99,11 +99,16 @@ def sides_among(tokens: Words, *, are_letters: bool = False) -> frozenset[str]:
 
 def side_in_names(names: Sequence[Words], *, with_letters: bool) -> frozenset[str]:
     """Return the side in the innermost name that gives just one. A whole word outranks an abbreviation."""
-    for are_letters in (False, True) if with_letters else (False,):
-        for tokens in reversed(names):
-            if len(sides := sides_among(tokens, are_letters=are_letters)) == 1:
-                return sides
-    return NOTHING
+    return _innermost(map(sides_among, reversed(names))) or (letter_in_names(names) if with_letters else NOTHING)
+
+
+def letter_in_names(names: Sequence[Words]) -> frozenset[str]:
+    """Return the side in the innermost name that gives just one by an abbreviation, such as L or OD."""
+    return _innermost(sides_among(tokens, are_letters=True) for tokens in reversed(names))
+
+
+def _innermost(sides: Iterator[frozenset[str]]) -> frozenset[str]:
+    return next((each for each in sides if len(each) == 1), NOTHING)
 
 
 def views_among(tokens: Words) -> frozenset[str]:

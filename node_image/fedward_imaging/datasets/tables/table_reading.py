@@ -48,6 +48,7 @@ class Reading:
         sources: where the classes, patients and split come from, for `data check` to show.
         columns: the names of the tables' columns by their use, for `data check` to show.
         proposals: the assignments of cases to patients and to splits that the tables give.
+        selects: whether a column selects among a patient's scans.
     """
 
     cases: list[Case]
@@ -58,6 +59,7 @@ class Reading:
     sources: Mapping[str, str]
     columns: Mapping[str, tuple[str, ...]]
     proposals: Sequence[Proposal] = ()
+    selects: bool = False
 
     def record_in(self, folder: Folder) -> Folder:
         """Return the dataset `folder` with these tables, their warnings and the use of their columns recorded."""
@@ -163,7 +165,7 @@ def read_rows(
     rank = Rank.LABEL_TABLE if wanted else Rank.FOUND_TABLE
     proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
     proposals += propose(Topic.SPLIT, rank, names, splits if wanted else [])
-    reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals)
+    reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals, bool(selecting))
     notices = _notices(reading, layouts[0], index, description)
     for table, selection in pairs_of_tables:
         notices += selection_notices(table, selection, cases)

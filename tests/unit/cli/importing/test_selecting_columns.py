@@ -131,6 +131,16 @@ def test_scans_whose_side_an_earlier_release_did_not_keep_get_no_class(join, run
     assert classes() == "-----"
 
 
+@pytest.mark.parametrize(("column", "cell", "code"), [("side", "L", 1), ("date", "2019-12-24", 0)])
+def test_adding_a_patient_keeps_the_classes_of_an_earlier_release(join, classes, source, tmp_path, column, cell, code):
+    mammograms(source)
+    join("dx", "a")
+    forget(tmp_path, "headers", "origins")
+    write_series(tmp_path / "other", np.ones((8, 8, 1)), modality="MG", PatientID="P2", SeriesInstanceUID="1.4")
+    join(f"{column},dx", f"{cell},a", source=tmp_path / "other", code=code)
+    assert classes() == "aaaa-"
+
+
 def test_a_column_for_each_class_or_side_is_imported(join, classes, source):
     mammograms(source)
     join("side,a,b", "L,1,0", "R,0,1", target="dx=a,b")

@@ -54,6 +54,9 @@ SELECTING = {
     "a heading that ends in side": (EYES, "tumour_side", ["L,a"], "a-"),
     "inner folder": (("{}/left/x", "{}/right/x"), "side", ["L,a"], "a-"),
     "outer folder": (("OS/{}", "OD/{}"), "side", ["left,a", "right,b"], "ab"),
+    "Spanish": (("{}_OI", "{}_OD"), "ojo", ["OD,a"], "-a"),
+    "Portuguese": (("{}_E", "{}_D"), "olho", ["D,a"], "-a"),
+    "the folder of the affected side": (("left/{}_OS", "left/{}_OD"), "eye", ["OS,a"], "a-"),
     "capitals": (("{}_LeftEye", "{}_RightEye"), "side", ["R,a"], "-a"),
     "no side": ((*EYES, "{}_overview"), "eye", ["left,a"], "a--"),
     "two sides": (EYES, "eye,dominant_eye", ["left,right,a"], "a-"),
@@ -123,6 +126,9 @@ def test_other_rows_label_all_scans_of_their_patient(tmp_path, name):
         (("{}_slice1", "{}_slice2"), "visit", "1"),
         (DATED, "date", "2019-12-24"),
         (EYES, "study_eye", "1"),
+        (EYES, "is_right_eye", "0"),
+        (("{}_slice1", "{}_slice2"), "first_slice", "2"),
+        (tuple(f"{{}}_{frame}" for frame in range(18, 24)), "week", "20"),
         (EYES, "location", "left upper quadrant"),
     ],
 )
@@ -132,6 +138,40 @@ def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_pat
     assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{header}": false}}')]
     declare(tmp_path, selectingColumns={header: False})
     assert (read(tmp_path, files), warnings(tmp_path)) == ("aa", [])
+
+
+@pytest.mark.parametrize(
+    ("files", "header", "cells"),
+    [
+        (("{}_T1_a", "{}_T2_a"), "stage", ("T1", "T2", "T3")),
+        (("{}_contrast", "{}_no_contrast"), "smoker", ("no", "no", "yes")),
+        (DATED, "date_of_mammography", ("2020-02-01", "2021-03-04", "2021-03-05")),
+    ],
+)
+def test_a_column_that_may_fit_by_chance_gets_a_warning_instead_of_selecting(tmp_path, files, header, cells):
+    study(tmp_path, files, header)
+    table(tmp_path, "\n".join([f"patient,{header},dx", *map("{},{},a".format, PATIENTS, cells)]))
+    assert read(tmp_path, files) == "aa"
+    assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{header}": false}}')]
+
+
+def test_a_row_for_the_other_eye_does_not_label_the_only_one_scanned(tmp_path):
+    pictures(tmp_path, ["P1_OD.png", "P2_OD.png"])
+    table(tmp_path, "patient,eye,dx\nP1,OS,a\nP2,OD,b\n")
+    assert [case.classes for case in find_classified(tmp_path, {"dx": ()}).cases] == [{}, {"dx": "b"}]
+
+
+def test_the_initials_of_patients_are_no_sides(tmp_path):
+    pictures(tmp_path, [f"{name}.png" for name in ("P1_Li", "P2_Smith_R", "P3_Wu", "P4_Ng", "P5_Ott")])
+    table(tmp_path, "patient,laterality,dx\nP1,right,a\nP2,left,b\nP3,left,a\nP4,left,a\nP5,left,a\n")
+    assert "".join(case.classes["dx"] for case in find_classified(tmp_path, {"dx": ()}).cases) == "abaaa"
+
+
+def test_the_folders_of_the_sides_do_not_replace_a_table_of_any_name(tmp_path):
+    files = ("left/{}", "right/{}")
+    study(tmp_path, files, "eye", "L,a", "R,b")
+    (tmp_path / "labels.csv").rename(tmp_path / "clinic.csv")
+    assert read(tmp_path, files) == "ab"
 
 
 def test_blank_unknown_and_missing_sides_are_shown(tmp_path):
@@ -171,6 +211,9 @@ def test_a_side_selects_whichever_targets_are_read(tmp_path):
 def test_a_target_of_one_side_labels_no_scan_of_the_other(tmp_path):
     study(tmp_path, EYES, "glaucoma_OD,glaucoma_OS", "a,b,c")
     assert (read(tmp_path, EYES, target="glaucoma_OD"), read(tmp_path, EYES, target="glaucoma_OS")) == ("-a", "b-")
+    study(tmp_path, EYES, "glaucoma_left,left_ventricular_mass,status_OS", "a,b,c,d")
+    targets = ("glaucoma_left", "left_ventricular_mass", "status_OS")
+    assert [read(tmp_path, EYES, target=target) for target in targets] == ["a-", "bb", "cc"]
 
 
 def test_a_side_that_the_studys_name_repeats_needs_no_warning(tmp_path):
