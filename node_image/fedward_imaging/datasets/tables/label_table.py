@@ -143,13 +143,16 @@ def _find_layout(
     by_patient = Layout(patient, patient, split, positions) if is_open and patient is not None else None
     if by_patient and (layout := _by_patient_and_image(table, index, by_patient, description)):
         return layout
+    outer = _in_outer_folders(table, index, by_patient) if by_patient else None
     for is_loose in (False, True):
         search = _CaseColumns(table, index, patient, is_loose)
         candidates = [scan] if scan is not None else search.candidates({*positions.values()})
         if (case := next(filter(search.matches, candidates), None)) is not None:
-            return Layout(case, patient, split, positions, is_loose)
-    if by_patient and (layout := _in_outer_folders(table, index, by_patient)):
-        return layout
+            if outer is None or not _crosses_patients(search, case, outer):
+                return Layout(case, patient, split, positions, is_loose)
+            break
+    if outer:
+        return outer
     detail = f"names no scan of the folder below its header in line {table.header.line}"
     refused = table.invalid(detail, 'give files in a column "image", or names of cases in a column "case"')
     raise NoScanNamedError(refused.reason, refused.cause, refused.site_cause, refused.remedy)
@@ -160,6 +163,14 @@ def _in_outer_folders(table: Table, index: RowIndex, layout: Layout) -> Layout |
     if any(columns.columns_with(table, role) for role in (columns.FILE, columns.CASE)):
         return None
     return _with_level(table, index, layout)
+
+
+def _crosses_patients(search: _CaseColumns, case: int, outer: Layout) -> bool:
+    """Return whether a cell of the column `case` names scans in another patient's folder, as a shared date does."""
+    if case == outer.patient:
+        return False
+    rows = _named_rows(search.table, outer, search.index, None)
+    return any(each.scans and not found <= each.scans for each, found in zip(rows, search.found(case), strict=True))
 
 
 def _with_level(table: Table, index: RowIndex, layout: Layout) -> Layout | None:

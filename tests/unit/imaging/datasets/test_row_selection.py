@@ -134,10 +134,10 @@ def test_other_rows_label_all_scans_of_their_patient(tmp_path, name):
 )
 def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, cell):
     study(tmp_path, files, header, f"{cell},a")
-    assert read(tmp_path, files) == "aa"
+    assert read(tmp_path, files) == "a" * len(files)
     assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{header}": false}}')]
     declare(tmp_path, selectingColumns={header: False})
-    assert (read(tmp_path, files), warnings(tmp_path)) == ("aa", [])
+    assert (read(tmp_path, files), warnings(tmp_path)) == ("a" * len(files), [])
 
 
 @pytest.mark.parametrize(
@@ -159,6 +159,16 @@ def test_a_row_for_the_other_eye_does_not_label_the_only_one_scanned(tmp_path):
     pictures(tmp_path, ["P1_OD.png", "P2_OD.png"])
     table(tmp_path, "patient,eye,dx\nP1,OS,a\nP2,OD,b\n")
     assert [case.classes for case in find_classified(tmp_path, {"dx": ()}).cases] == [{}, {"dx": "b"}]
+
+
+@pytest.mark.parametrize("file", ["{}/{}/1.png", "{}/{}.png", "{}_{}.png"])
+def test_two_patients_may_be_scanned_on_one_day(tmp_path, file):
+    days = [("P1", 1, "a"), ("P1", 2, "b"), ("P2", 2, "a"), ("P2", 3, "b"), ("P3", 4, "a"), ("P3", 5, "b")]
+    rows = [(patient, f"2020020{day}", name) for patient, day, name in days]
+    pictures(tmp_path, [file.format(*row) for row in rows])
+    table(tmp_path, "\n".join(["patient,date,dx", *map(",".join, rows)]))
+    found = {case.files[0]: case.classes["dx"] for case in find_classified(tmp_path, {"dx": ()}).cases}
+    assert found == {tmp_path / file.format(*row): row[2] for row in rows}
 
 
 def test_the_initials_of_patients_are_no_sides(tmp_path):
