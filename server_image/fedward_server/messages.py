@@ -255,8 +255,8 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
                 contributed_round=_contributed_round(state, site),
                 lacks_site=latest.was_absent(site),
             )
-            if state.plan.model.local and best is not None:
-                train.best_round = best.round
+            if state.plan.model.local and selection.locally_kept is not None:
+                train.best_round = selection.locally_kept.round
             return pb.HubMessage(train=train)
         case Phase.EVALUATING if best is not None and site in state.untested_sites:
             return pb.HubMessage(evaluate=_test_instruction(state, site, best))

@@ -69,10 +69,10 @@ class Candidate:
         return ModelSites(trained=trained, missing=missing, scored=scored)
 
     @property
-    def forgotten(self) -> set[str]:
+    def forgotten(self) -> frozenset[str]:
         """The sites that had not trained yet when the model was made, or had been away more than briefly."""
         lacked = {site: last for site, last in self.last_rounds.items() if self.lacks(site)}
-        return {site for site, last in lacked.items() if not last or self.round - last > _FEW_ROUNDS}
+        return frozenset(site for site, last in lacked.items() if not last or self.round - last > _FEW_ROUNDS)
 
     def was_absent(self, site: str) -> bool:
         """Return whether the model lacks a site because its update did not arrive."""
@@ -122,17 +122,14 @@ class Terms:
     Attributes:
         present: The sites that a model should not lack.
         revoked: The sites whose scores no longer count.
+        unavoidable: How many of the present sites every recent model has forgotten. A model gains nothing by having
+            forgotten fewer, or else the first rounds would win wherever some site is always away.
     """
 
     plan: Plan
     present: frozenset[str]
     revoked: frozenset[str]
-
-    @classmethod
-    def in_round(cls, number: int, attendance: Mapping[str, Attendance], plan: Plan, revoked: frozenset[str]) -> Terms:
-        """Return the terms without the sites that have lapsed by this round."""
-        present = frozenset(site for site, each in attendance.items() if not each.has_lapsed(number))
-        return cls(plan, present - revoked, revoked)
+    unavoidable: int
 
     def compare(self, older: Candidate, newer: Candidate) -> Verdict:
         """Compare two models by their sites, and then by their scores."""
@@ -161,6 +158,7 @@ class Terms:
         before, after = len(older.forgotten & self.present), len(newer.forgotten & self.present)
         if older.round == 0:
             before = len(self.present - older.reports.keys())
+        before, after = max(before, self.unavoidable), max(after, self.unavoidable)
         # In a large federation some site misses nearly every round, so smaller gaps lapse with the older model's age.
         if before == after and not is_outdated(older.round, newer.round):
             before, after = self._count_gaps(older, newer), self._count_gaps(newer, older)
@@ -178,9 +176,17 @@ class Terms:
         if site in candidate.scored or site not in other.scored:
             return False
         if site in candidate.reports:
-            return True  # minCases can withhold a program's scores because they are poor
+            return self._may_hide_poor_score(site, other)
         # A site that was away for the validation only is no reason to give up many rounds of training.
         return abs(candidate.round - other.round) <= _FEW_ROUNDS
+
+    def _may_hide_poor_score(self, site: str, other: Candidate) -> bool:
+        """Return whether a site that has answered without a score may have found a model worse than the other one.
+
+        `minCases` can withhold a program's scores because they are poor. For a built-in task the labels decide that.
+        Healthy patients have a Dice, of 0, only after a false alarm, so a model without a score is better there.
+        """
+        return not self.plan.model.is_built_in and other.score_at({site}, self.plan.evaluation.metric) != 0
 
     def _is_unharmed(self, site: str, candidate: Candidate, other: Candidate) -> bool:
         """Return whether a site that missed a model's round has validated it, and found it no worse than the other."""
@@ -197,12 +203,19 @@ def _compare_scores(before: float | None, after: float, plan: Plan) -> Verdict:
     return Verdict.EQUAL if is_kept(after, before, plan.evaluation.direction) else Verdict.WORSE
 
 
+def _has_recent_validation(model_round: int, plan: Plan) -> bool:
+    """Return whether the plan validates this model, or an earlier one that has had at least half its rounds."""
+    return any(plan.validates(each) for each in range(model_round + 1) if not is_outdated(each, model_round))
+
+
 @dataclass(frozen=True, slots=True)
 class Selection:
     """The models that can still become a job's final model.
 
     Attributes:
         compares_sites: False while the journal is that of a release before 0.11, which compared only overall scores.
+        recently_forgotten: Each set of sites that a model of the later half of the rounds so far has forgotten, with
+            the round of the last such model.
         finalist: The latest model that lacks no more sites than an earlier one. The last validation takes it.
         fallback: The model that is final if no score selects one. Without it, the finalist is.
         best: The best of the validated models.
@@ -212,6 +225,7 @@ class Selection:
 
     compares_sites: bool = False
     attendance: Mapping[str, Attendance] = field(default_factory=dict)
+    recently_forgotten: Mapping[frozenset[str], int] = field(default_factory=dict)
     latest: Candidate | None = None
     finalist: Candidate | None = None
     fallback: Candidate | None = None
@@ -223,6 +237,15 @@ class Selection:
     def chosen(self) -> Candidate | None:
         """The model that is final if the job ends now."""
         return self.best or self.fallback or self.finalist
+
+    @property
+    def locally_kept(self) -> Candidate | None:
+        """The one model, beside the last two, whose local layers the sites keep. That of round 0 has none."""
+        return self._trained_best or self.fallback or self.finalist
+
+    @property
+    def _trained_best(self) -> Candidate | None:
+        return self.best if self.best is not None and self.best.round > 0 else None
 
     @property
     def models(self) -> list[events.Model]:
@@ -238,23 +261,35 @@ class Selection:
         attendance = {site: self.attendance.get(site, Attendance()) for site in plan.training_sites}
         attendance |= {site: Attendance(attendance[site].rounds + 1, number) for site in counted if site not in refused}
         latest = Candidate(made.model, {site: each.last for site, each in attendance.items()}, refused)
+        forgotten = {sites: last for sites, last in self.recently_forgotten.items() if not is_outdated(last, number)}
+        forgotten[latest.forgotten] = number
+        updated = replace(self, attendance=attendance, recently_forgotten=forgotten, latest=latest)
 
         # The finalist and the fallback are needed only at the end, so what counts is who will have lapsed by then.
-        terms = Terms.in_round(plan.rounds.count, attendance, plan, revoked)
+        terms = updated._terms(plan.rounds.count, plan, revoked)
         finalist = latest
         if self.compares_sites and self.finalist is not None and self.finalist.round > 0:
             # Training can also end early, just after a site has missed a round.
             recent = {site for site, each in attendance.items() if each.last and number - each.last <= _FEW_ROUNDS}
             finalist = replace(terms, present=terms.present | (recent - revoked)).prefer(self.finalist, latest)
-        if plan.model.local and self.best is not None and finalist.round < number - 1:
-            # Sites keep their local layers only for the best model and the last two.
-            finalist = self.best.with_reports({}, plan)
+        if plan.model.local and self._trained_best is not None and finalist.round < number:
+            # Sites keep the local layers of only one earlier model, so either the best one or the finalist must go.
+            if not _has_recent_validation(finalist.round, plan):
+                updated = replace(updated, best=None, without_gain=0)
+            elif finalist.round < number - 1:
+                finalist = self._trained_best.with_reports({}, plan)
 
         fallback = finalist if made.is_fallback else self.fallback
         if self.compares_sites and fallback is not None and plan.validates(number):
             has_more_sites = len(finalist.forgotten & terms.present) < len(fallback.forgotten & terms.present)
             fallback = finalist if has_more_sites else fallback
-        return replace(self, attendance=attendance, latest=latest, finalist=finalist, fallback=fallback)
+        return replace(updated, finalist=finalist, fallback=fallback)
+
+    def _terms(self, number: int, plan: Plan, revoked: frozenset[str]) -> Terms:
+        """Return the terms without the sites that have lapsed by this round."""
+        present = frozenset(site for site, each in self.attendance.items() if not each.has_lapsed(number)) - revoked
+        unavoidable = min(len(sites & present) for sites in self.recently_forgotten)
+        return Terms(plan, present, revoked, unavoidable)
 
     def with_validation(
         self, validated: Candidate, reports: Mapping[str, Evaluated], plan: Plan, revoked: frozenset[str]
@@ -270,7 +305,7 @@ class Selection:
             without_gain = 0 if verdict is Verdict.BETTER else self.without_gain + 1
             return replace(self, best=new if verdict.replaces else self.best, without_gain=without_gain)
 
-        terms = Terms.in_round(self.latest.round, self.attendance, plan, revoked)
+        terms = self._terms(self.latest.round, plan, revoked)
         rivals = sorted((each for each in rivals if each.round != new.round), key=lambda each: each.round)
         if not rivals:
             return replace(self, best=new, reserve=None, without_gain=0)
@@ -291,5 +326,5 @@ class Selection:
 
     def without_scores(self, plan: Plan) -> Selection:
         """Return the selection as if no model had been validated."""
-        finalist = self.latest if plan.model.local and self.best is not None else self.finalist
+        finalist = self.latest if plan.model.local and self._trained_best is not None else self.finalist
         return replace(self, finalist=finalist, best=None, reserve=None, without_gain=0)

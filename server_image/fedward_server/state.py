@@ -544,6 +544,8 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     counted = state.closed.counted if state.closed is not None else ()
     selection = state.selection.with_model(event, counted, state.plan, state.dismissed_sites)
     state = replace(state, latest=event.model, previous=state.latest, selection=selection)
+    if selection.best is None:
+        state = replace(state, best_thresholds={}, held_out={})
     if event.model.round == 0:
         return replace(state, initial=event.model)
     parts = {
@@ -683,6 +685,8 @@ def _is_score_missing(state: JobState, name: str, model_round: int, reports: Map
     site = state.sites[name]
     if WITHHELD in site.metrics or (name in reports and has_score(reports[name], state.plan.evaluation.metric)):
         return False
+    if name in reports and state.plan.model.is_built_in:
+        return False  # its labels allow no score, or its healthy patients have had no false alarm
     attendance = state.selection.attendance.get(name, Attendance())
     if attendance.rounds and attendance.has_lapsed(state.round - 1):
         return False

@@ -178,14 +178,22 @@ def comparable_models(records: Iterable[RoundRecord], metric: str) -> set[int]:
     """Return the rounds of the models whose overall values of a metric cover the same sites.
 
     These are as many sites as have scored any one model in the second half of the rounds, so that a site which has left
-    early does not end the curve.
+    early does not end the curve. A site whose values are all 0 counts whenever it has answered, because healthy
+    patients have a Dice only after a false alarm.
     """
     scored: dict[int, set[str]] = {}
+    answered: dict[int, set[str]] = {}
+    has_only_zeros: dict[str, bool] = {}
     for record in records:
+        answered.setdefault(record.evaluated_round, set()).add(record.site)
         if _adds_to_overall(record, metric):
             scored.setdefault(record.evaluated_round, set()).add(record.site)
+            is_zero = metric in record.metrics and record.metrics[metric].value == 0
+            has_only_zeros[record.site] = is_zero and has_only_zeros.get(record.site, True)
     if not scored:
         return set()
+    for number, sites in scored.items():
+        sites.update(site for site in answered[number] if has_only_zeros.get(site))
     last = max(scored)
     recent = (number for number in scored if not is_outdated(number, last))
     fullest = max(recent, key=lambda number: (len(scored[number]), number))

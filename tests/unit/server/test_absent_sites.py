@@ -13,7 +13,7 @@ from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient, u
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_protocol.model_sites import ModelSites
-from fedward_protocol.plan import Evaluation, FedAvg, Model, Network, Plan, Rounds
+from fedward_protocol.plan import Evaluation, FedAvg, Model, Network, Plan, Rounds, Script
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.journal import read_events
@@ -22,6 +22,7 @@ from fedward_server.state import Phase, replay
 
 LEVELS = {"easy": 0.5, "hard": 0.1, "third": 0.3}
 UNTIL_THE_END = 99
+PROGRAM = Model(script=Script(files={"train.py": "pass"}))
 
 
 def rising(site, number):
@@ -40,7 +41,8 @@ def run(away, score=rising, *, rounds=12, every=1, patience=None, fallback=None,
     """Run a job in which sites miss the rounds in `away`. The round after the last one is the last validation."""
     job = SimulatedJob(sites=tuple(dict.fromkeys(["easy", "hard", *away])), rounds=rounds)
     changes["rounds"] = job.plan.rounds.model_copy(update={"patience": patience})
-    job.plan = job.plan.model_copy(update={"evaluation": Evaluation(metric="dice", every=every), **changes})
+    defaults = {"evaluation": Evaluation(metric="dice", every=every), "model": PROGRAM}
+    job.plan = job.plan.model_copy(update=defaults | changes)
     job.restart()
     job.start()
 
@@ -95,6 +97,42 @@ def after(number):
 )
 def test_the_final_model_is_chosen_on_equal_terms(away, score, every, final):
     assert run(away, score, every=every).state.best.round == final
+
+
+@pytest.mark.parametrize("every", [1, 10, 40])
+@pytest.mark.parametrize(
+    "away",
+    [
+        pytest.param({"hard": range(3, 28), "third": after(24)}, id="one returns after another has left"),
+        pytest.param(
+            {"easy": range(3, 16), "hard": range(12, 30), "third": after(25)}, id="each outage overlaps the next"
+        ),
+    ],
+)
+def test_the_first_rounds_do_not_win_because_some_site_is_away_in_all_others(away, every):
+    assert run(away, rounds=40, every=every).state.best.round >= 20
+
+
+def test_an_early_peak_with_all_sites_beats_a_late_model_that_only_the_remaining_site_prefers():
+    def score(site, number):
+        return 0.99 if number == 12 else peaking_at(2)(site, number)
+
+    assert run({"hard": after(9)}, score, every=2).state.best.round == 2
+
+
+@pytest.mark.parametrize(("model", "false_alarm"), [(PROGRAM, 0.0), (Model(network=Network()), 0.01)])
+def test_a_false_alarm_at_a_site_of_healthy_patients_is_no_advantage(model, false_alarm):
+    def score(site, number):
+        if site == "easy":
+            return rising(site, number)
+        return false_alarm if number <= 7 else None
+
+    assert run({}, score, model=model).state.best.round == 12
+
+
+def test_a_built_in_task_shows_its_overall_metric_if_a_site_answers_without_a_score():
+    job = run({}, silent("hard", after(7)), model=Model(network=Network()))
+    assert job.sample("metric", metric="dice") == pytest.approx(rising("easy", 12))
 
 
 def test_the_others_gain_does_not_outweigh_the_harm_to_a_site_that_missed_the_round():
@@ -156,6 +194,20 @@ def test_a_revoked_site_does_not_hold_the_choice_back():
 def test_local_layers_are_asked_for_only_in_rounds_whose_values_the_sites_keep():
     job = run({"hard": after(9)}, every=4, model=Model(network=Network(), local=("head.*",)))
     assert job.state.best.round == 8
+
+
+@pytest.mark.parametrize("early", [False, True])
+def test_local_layers_do_not_make_a_barely_trained_model_final(early):
+    kept = []
+    job = run(
+        {"hard": after(9)},
+        model=Model(network=Network(), local=("head.*",)),
+        evaluation=Evaluation(metric="dice", every=12, early=early),
+        watch=lambda job: kept.append(instruction_for(job.state, "easy").train.best_round),
+    )
+    assert job.state.best.round == 9
+    # A site would delete its layers of round 9 when it trains round 11 or 12.
+    assert kept[9:11] == [9, 9]
 
 
 @pytest.mark.parametrize(

@@ -31,6 +31,12 @@ def test_a_withheld_score_leaves_no_overall_point():
     assert min(overall_curve(records, "dice")) == 2
 
 
+def test_the_curve_goes_on_when_a_site_of_healthy_patients_has_no_more_false_alarms():
+    alarms = [part(number, "south", 0.0) for number in range(1, 7)]
+    none = [part(number, "south").model_copy(update={"metrics": {}}) for number in (7, 8)]
+    assert list(overall_curve([*records_of([]), *alarms, *none], "dice")) == list(range(8))
+
+
 def test_a_tracker_gets_no_overall_score_that_lacks_a_site():
     south = [3, 4, 6, 7, 8]
     logged = {}
