@@ -312,12 +312,27 @@ class Selection:
         holder = reduce(terms.prefer, rivals)
         best = terms.prefer(*sorted((holder, new), key=lambda each: each.round))
         without_gain = self.without_gain if holder is self.best else 0
-        match terms.compare(holder, new):
+        verdict = terms.compare(holder, new)
+        if holder.round > 0 and self._yields_to_finalist(new, self._terms(plan.rounds.count, plan, revoked)):
+            best, verdict = holder, Verdict.LACKING
+        match verdict:
             case Verdict.BETTER:
                 without_gain = 0
             case Verdict.EQUAL | Verdict.WORSE:
                 without_gain += 1
         return replace(self, best=best, reserve=terms.reserve(best, [*rivals, new]), without_gain=without_gain)
+
+    def _yields_to_finalist(self, new: Candidate, terms: Terms) -> bool:
+        """Return whether a model lacks a site that has not scored it, although the finalist has that site.
+
+        The other sites alone would let it displace an early peak, and the finalist would then displace it in turn.
+        This holds only if the best model has met a rival of about the finalist's age.
+        """
+        finalist = self.finalist
+        if finalist is None or finalist.round >= new.round or not _has_recent_validation(finalist.round, terms.plan):
+            return False
+        unheard = terms.present - new.reports.keys()
+        return any(new.lacks(site) and not finalist.lacks(site) for site in unheard)
 
     def settled(self, plan: Plan) -> Selection:
         """Return a selection in which the chosen model is final, whatever its next scores are."""

@@ -113,11 +113,12 @@ def test_the_first_rounds_do_not_win_because_some_site_is_away_in_all_others(awa
     assert run(away, rounds=40, every=every).state.best.round >= 20
 
 
-def test_an_early_peak_with_all_sites_beats_a_late_model_that_only_the_remaining_site_prefers():
+@pytest.mark.parametrize("every", [1, 2])
+def test_an_early_peak_with_all_sites_beats_a_late_model_that_only_the_remaining_site_prefers(every):
     def score(site, number):
-        return 0.99 if number == 12 else peaking_at(2)(site, number)
+        return 0.99 if number > 9 else peaking_at(2)(site, number)
 
-    assert run({"hard": after(9)}, score, every=2).state.best.round == 2
+    assert run({"hard": after(9)}, score, every=every).state.best.round == 2
 
 
 @pytest.mark.parametrize(("model", "false_alarm"), [(PROGRAM, 0.0), (Model(network=Network()), 0.01)])
