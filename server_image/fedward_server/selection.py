@@ -184,7 +184,7 @@ class Terms:
         """Return whether a site that has answered without a score may have found a model worse than the other one.
 
         `minCases` can withhold a program's scores because they are poor. For a built-in task the labels decide that.
-        Healthy patients have a Dice, of 0, only after a false alarm, so a model without a score is better there.
+        Healthy patients have a Dice, of 0, only after a false positive, so a model without a score is better there.
         """
         return not self.plan.model.is_built_in and other.score_at({site}, self.plan.evaluation.metric) != 0
 

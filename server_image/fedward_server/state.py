@@ -688,7 +688,7 @@ def _is_score_missing(state: JobState, name: str, model_round: int, reports: Map
     if WITHHELD in site.metrics or (name in reports and has_score(reports[name], state.plan.evaluation.metric)):
         return False
     if name in reports and state.plan.model.is_built_in:
-        return False  # its labels allow no score, or its healthy patients have had no false alarm
+        return False  # its labels allow no score, or its healthy patients have had no false positive
     attendance = state.selection.attendance.get(name, Attendance())
     if attendance.rounds and attendance.has_lapsed(state.round - 1):
         return False
