@@ -147,7 +147,7 @@ class HospitalTable:
             entry = entries[row.line]
             selected = selection.scans[row.line]
             for scan in selected:
-                rows[scan].append(self._for_side(entry, scan, selection))
+                rows[scan].append(self._for_scan(entry, scan, selection))
             for scan in scans & without_row:
                 # Without its header, nothing shows that a row does not describe a scan.
                 unselected[subjects[scan].case] += [entry.cells] if subjects[scan].header else []
@@ -197,7 +197,8 @@ class HospitalTable:
         selecting = quoted((table.columns[column] for column in selection.columns), "and")
         for column, aspect in selection.columns.items():
             message = f'the column "{table.columns[column]}" selects by {aspect} which scans a row labels'
-            report.notes.add(str(self.path), f"{message}; remove it if a row describes all scans of its patient")
+            remedy = "rename" if column in selection.other_scans else "remove"
+            report.notes.add(str(self.path), f"{message}; {remedy} it if a row describes all scans of its patient")
         for line in (line for line, scans in selection.scans.items() if not scans):
             message = f"a row labels nothing, because no imported scan of its patient fits its {selecting}"
             report.notes.add(f"{self.path} line {line}", message)
@@ -220,9 +221,9 @@ class HospitalTable:
                     selection.scans[line] = frozenset()
         return selection
 
-    def _for_side(self, entry: _Entry, scan: int, selection: RowSelection) -> _Entry:
-        """Return a row without its classes for the other side, such as cancer_left for a right breast."""
-        others = [self._whole.columns[column] for column, scans in selection.other_side.items() if scan in scans]
+    def _for_scan(self, entry: _Entry, scan: int, selection: RowSelection) -> _Entry:
+        """Return a row without its classes for other scans, such as cancer_left for a right breast."""
+        others = [self._whole.columns[column] for column, scans in selection.other_scans.items() if scan in scans]
         return replace(entry, cells=_with_cells(entry.cells, dict.fromkeys(others, ""))) if others else entry
 
     def _agreed(self, entries: Sequence[_Entry], targets: Collection[int], report: ImportReport) -> Cells:
@@ -413,6 +414,28 @@ def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report:
                 place, f"a cell was changed both in {TABLE} and in the table, and stays; make them agree"
             )
     return _with_cells(present, taken), _with_cells(earlier, taken)
+
+
+def revised_origins(joined: Joined, subjects: Sequence[Subject], origins: Mapping[str, str]) -> set[str]:
+    """Return the earlier tables of which the `joined` table is a new version, and no supplement.
+
+    `origins` gives the table that each case has a class from. A new version describes such a case again for most of
+    the patients that both tables name. A table with only new rows describes none.
+    """
+    named: dict[str, set[str]] = defaultdict(set)
+    repeated: dict[str, set[str]] = defaultdict(set)
+    for subject in (subject for subject in subjects if subject.case in origins):
+        origin = origins[subject.case]
+        if subject.case in joined.cells:
+            repeated[origin].add(subject.patient)
+        if subject.case in joined.cells or subject.case in joined.unselected:
+            named[origin].add(subject.patient)
+    return {origin for origin, patients in named.items() if 2 * len(repeated[origin]) > len(patients)}
+
+
+def has_class(cells: Cells, targets: Sequence[str]) -> bool:
+    """Return whether a case's cells give a class for any of the `targets`."""
+    return any(_in_column(cells, target) for target in targets)
 
 
 def withdrawn_cells(earlier: Cells, rows: Sequence[Cells], *, is_same_table: bool) -> Cells:

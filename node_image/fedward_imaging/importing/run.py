@@ -19,9 +19,11 @@ from fedward_imaging.importing.classes import (
     HospitalTable,
     Subject,
     count_classes,
+    has_class,
     header_values,
     merge_cells,
     read_written,
+    revised_origins,
     withdrawn_cells,
     write_table,
 )
@@ -139,19 +141,25 @@ def _store_classes(
     given: dict[str, Cells] = state.setting("cells") if cells else {}
     if cells and not given and state.is_newer_than(output.folder / TABLE):  # releases up to 0.5 did not store them
         given = dict(cells)
-    # The pseudonym of the table that last described each case. Releases up to 0.10 stored none.
+    # For each case, the pseudonyms of its last table's name and of the cases in that table.
+    # Releases up to 0.10 stored none.
     origins: dict[str, str] = state.setting("origins")
     if table:
-        origin = state.pseudonym("table", table.path.name)
         joined = table.match(subjects, report)
+        name = state.pseudonym("table", table.path.name)
+        origin = name + state.pseudonym("cases", *sorted(joined.cells))
+        earlier = {case: origins.get(case, name) for case, own in given.items() if has_class(own, table.targets)}
+        revised = {each for each in revised_origins(joined, subjects, earlier) if each.startswith(name)}
         changes = dict(joined.cells)
         for case, rows in joined.unselected.items():
-            is_same_table = origins.get(case, origin) == origin
+            is_same_table = earlier.get(case) in revised
+            if is_same_table:
+                origins[case] = origin
             changes[case] = withdrawn_cells(given.get(case, {}), rows, is_same_table=is_same_table)
         for case, own in changes.items():
             cells[case], given[case] = merge_cells(case, cells.get(case, {}), given.get(case, {}), own, report)
         for case in joined.unselected:
-            if any(cells[case].get(target) for target in table.targets):
+            if has_class(cells[case], table.targets):
                 report.notes.add(case, f"a scan that no row describes keeps its earlier class; check it in {TABLE}")
         origins |= dict.fromkeys(joined.cells, origin)
     state.store("origins", {each.case: origins[each.case] for each in subjects if each.case in origins})

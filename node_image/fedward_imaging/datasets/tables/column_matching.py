@@ -23,7 +23,9 @@ Values = frozenset[str]
 
 _LONGEST_RANGE = 10_000
 _MOST_NUMBERS_IN_PATH = 6
-_NUMBERS = re.compile(r"[^\W\d_]*[ _-]?\d+([-,;|+ ]+\d+)*")
+_NUMBERS = re.compile(r"[^\W\d_]*[ _-]?\d+([-,;|+& ]+\d+)*")
+_RANGE_SIGN = re.compile(r"(?<=\d) *([\u2010-\u2015\u2212]|to|bis|\.\.) *(?=\d)", re.IGNORECASE)
+"""Matches the dashes and words that stand for a hyphen between two numbers."""
 
 
 class Aspect(StrEnum):
@@ -138,6 +140,7 @@ class Match:
         judged: the number of groups that are not blind, and have a filled cell.
         hits: the number of groups in which a row fits a scan.
         narrowed: the number of groups in which a row fits some scans, but not all.
+        shown: the values that the scans show.
     """
 
     column: int
@@ -148,6 +151,7 @@ class Match:
     judged: int = 0
     hits: int = 0
     narrowed: int = 0
+    shown: set[str] = field(default_factory=set)
 
     @property
     def fitting_rows(self) -> int:
@@ -159,13 +163,15 @@ class Column:
     """A column of a table, in the rows that name a patient or a study.
 
     Attributes:
-        cells: the cell of each row by its line, without the blank ones.
+        cells: the cell of each row by its line, without the blank ones and the `unrestricted` ones.
+        unrestricted: the lines of the rows whose cell says "all".
     """
 
     position: int
     heading: str
     cells: Mapping[int, str]
     groups: Sequence[Group]
+    unrestricted: Collection[int] = ()
 
     def by_side(self) -> Match:
         """Compare the sides in the cells with those of the scans. A bilateral row fits every scan."""
@@ -270,6 +276,7 @@ class Column:
             if not by_value:
                 match.blind.append(group)
                 continue
+            match.shown.update(by_value)
             if len(set(shown.values())) > 1:
                 match.varied.append(group)
             picked = {}
@@ -315,7 +322,7 @@ def _ends_in_side(name: Words) -> bool:
 
 def numbers_in(cell: str) -> Values:
     """Return the numbers of a cell such as 3, V3, 3;5 or the range 3-7, and none for any other text."""
-    text = written_class(cell) if re.fullmatch(r"\d+[.,]0+", cell) else cell
+    text = written_class(cell) if re.fullmatch(r"\d+[.,]0+", cell) else _RANGE_SIGN.sub("-", cell)
     if not _NUMBERS.fullmatch(text):
         return NOTHING
     numbers: set[int] = set()

@@ -340,7 +340,7 @@ def join_rows(
         layout = replace(layout, patient=layout.case)  # the views of a study must stay together
     cases = []
     for position, scan in enumerate(index.scans):
-        own = _without_other_side(layout, selection, position)
+        own = _without_other_targets(layout, selection, position)
         cases.append(_described(table, own, scan, rows[position], description))
     # A scan that no row selects has no class, but still belongs to the patient.
     for position, row in {scan: row for scans, row in naming.items() for scan in scans if not rows[scan]}.items():
@@ -356,9 +356,9 @@ def join_rows(
     return cases, selection
 
 
-def _without_other_side(layout: Layout, selection: RowSelection, position: int) -> Layout:
-    """Return the layout without the targets that are about another side than the scan at `position` shows."""
-    others = [column for column, scans in selection.other_side.items() if position in scans]
+def _without_other_targets(layout: Layout, selection: RowSelection, position: int) -> Layout:
+    """Return the layout without the targets that are about another side, view or visit than that at `position`."""
+    others = [column for column, scans in selection.other_scans.items() if position in scans]
     if not others:
         return layout
     return replace(layout, targets={name: column for name, column in layout.targets.items() if column not in others})

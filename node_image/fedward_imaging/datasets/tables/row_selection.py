@@ -8,6 +8,8 @@ A row describes all scans of its patient or study, unless another column selects
 - it has any other name, and tells apart the scans of nearly all patients, or of most if each of its words fits a scan.
   Bare numbers and letters never do, because a grade or a reader would fit P01_1.png and P01_2.png just as well.
 
+A target selects for itself if its heading names a side, a view or a visit, as glaucoma_left does.
+
 If a column seems meant to select and cannot, its rows describe all scans, and the caller must say so.
 """
 
@@ -33,6 +35,7 @@ from fedward_imaging.datasets.tables.column_matching import (
 )
 from fedward_imaging.datasets.tables.scan_facts import BOTH, NOTHING, ScanFacts, tokens_of
 from fedward_imaging.datasets.tables.table import Row, Table
+from fedward_imaging.datasets.tables.target_headings import OF_PERSON, Scope, scopes_of_target, side_of_target
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
@@ -40,8 +43,13 @@ from fedward_protocol.text import listed
 FIELD = "selectingColumns"
 
 _NEARLY_ALL = 0.9
-_OF_PERSON = re.compile("handed|dominan|händig|haendig|preferred|writing")
-"""Matches the heading of a column whose left and right describe the person, and not a scan."""
+_OF_HISTORY = re.compile(
+    r"surg|operat|resect|biops|diagnos|enrol|inclusion|consent|admission|discharge|treat|therap|birth|death"
+    r"|menopaus|pregnan|smok|diabet"
+)
+"""Matches a heading about the patient's history. A scan may share its day or its word, such as "pre", by chance."""
+_ALL = re.compile(r"(all|alle|every)( \w+)?", re.IGNORECASE)
+_BOTH = re.compile(r"(both|beide)( \w+)?", re.IGNORECASE)
 _BLANK = re.compile(r"|n/?a|nan|<na>|null|none|keine?|-+|#n/?[a-z]", re.IGNORECASE)
 _SHORT_NUMBER = re.compile(r"-?\d{1,3}([.,]\d+)?")
 _OF_SIDE = re.compile(
@@ -49,8 +57,6 @@ _OF_SIDE = re.compile(
     r"|is (left|right)( \w+)?|left|right"
 )
 """Matches a heading that suggests a side, although perhaps not the scan's."""
-_OF_HEART = re.compile("ventri|atri|bundle|heart|coronary")
-"""Matches a target whose left or right is a part of the heart, which a scan of either eye may predict."""
 _OF_RANGE = re.compile(r"(first|last|start|end) (slice|frame)|(slice|frame) (start|end|from|to)")
 """Matches the heading of one end of a range of slices. Only a range within one cell selects."""
 _MOST_VISITS_PER_ROW = 4
@@ -80,7 +86,7 @@ class RowSelection:
         scans: for each row's line, the positions of its scans.
         columns: the positions of the columns that select, each with what it selects by.
         doubts: for each column that seems meant to select, the lines of the rows in which it cannot.
-        other_side: for the column of a target such as glaucoma_left, the scans of the other side.
+        other_scans: for the column of a target such as glaucoma_left or dx_v1, the scans that it is not about.
         named: the rows with their scans before the selection.
         suspected: for each column in `doubts`, what it seems to select by.
     """
@@ -88,7 +94,7 @@ class RowSelection:
     scans: dict[int, frozenset[int]]
     columns: dict[int, Aspect] = field(default_factory=dict)
     doubts: dict[int, set[int]] = field(default_factory=lambda: defaultdict(set))
-    other_side: dict[int, frozenset[int]] = field(default_factory=dict)
+    other_scans: dict[int, frozenset[int]] = field(default_factory=dict)
     named: Sequence[NamedRow] = ()
     suspected: dict[int, Aspect] = field(default_factory=dict)
 
@@ -196,7 +202,8 @@ class _Rule:
         chosen = [self._best(matches, candidates) for matches in rivals.values()]
         for match in chosen:
             self._apply(match, candidates[match.column], selection)
-        self._narrow_sided_targets(selection)
+        for target in self.targets:
+            self._narrow_target(self._column(target), selection)
         # Nothing is left to doubt in a row that other columns have narrowed to one scan.
         wide = {line for line, scans in selection.scans.items() if len(scans) > 1}
         used = {match.column for match in chosen}
@@ -221,18 +228,28 @@ class _Rule:
         if aspect_of(heading) is Aspect.DATE:
             cells = {line: scan_facts.from_serial_date(cell) for line, cell in cells.items()}
         filled = {line: cell for line, cell in cells.items() if not _BLANK.fullmatch(cell)}
-        return Column(position, heading, filled, self.groups)
+        unrestricted = {line for line, cell in filled.items() if _ALL.fullmatch(cell)}
+        if aspect_of(heading) not in (Aspect.SIDE, Aspect.NAME):
+            unrestricted |= {line for line, cell in filled.items() if _BOTH.fullmatch(cell)}
+        restricting = {line: cell for line, cell in filled.items() if line not in unrestricted}
+        return Column(position, heading, restricting, self.groups, unrestricted)
 
     def _declared(self, column: Column) -> bool | None:
-        return self.description.selecting_columns.get(class_name(column.heading))
+        return self.description.selecting_columns.get(class_name(self.table.columns[column.position]))
 
     def _may_select(self, column: Column) -> bool:
         if not column.cells or self._declared(column) is False:
             return False
+        if self._declared(column) and column.position in self.targets and self._selects_by_heading(column):
+            return False  # the declaration is about the heading, and the cells are classes
         if self._rank(column):
             return True
         # The only target says what a scan shows, such as the side of a stroke.
-        return set(self.targets) != {column.position} and not _OF_PERSON.search(class_name(column.heading))
+        return set(self.targets) != {column.position} and not OF_PERSON.search(class_name(column.heading))
+
+    def _selects_by_heading(self, target: Column) -> bool:
+        headings = self.table.columns
+        return bool(side_of_target(target.heading, headings) or scopes_of_target(target.heading, headings))
 
     def _rank(self, column: Column) -> int:
         """Return how surely a column is meant to select: by declaration, by name, or as a patient's rows differ."""
@@ -240,7 +257,10 @@ class _Rule:
             return 3
         if aspect_of(column.heading) is not Aspect.NAME:
             return 2
-        return int(any(len(_cells_of(column, group)) > 1 for group in self.groups))
+        return int(self._tells_rows_apart(column))
+
+    def _tells_rows_apart(self, column: Column) -> bool:
+        return any(len(_cells_of(column, group)) > 1 for group in self.groups)
 
     def _is_meant(self, column: Column, aspect: Aspect) -> bool:
         return aspect is not Aspect.NAME or bool(self._declared(column))
@@ -262,7 +282,11 @@ class _Rule:
         """Return whether a column is about sides, even if it has codes or phrases such as "left upper quadrant"."""
         if _suggests_side(column) or self._holds_sides(column):
             return True
-        mentions = sum(bool(scan_facts.sides_among(tokens_of(cell))) for cell in column.cells.values())
+        sides = [scan_facts.sides_in_cell(cell) for cell in column.cells.values()]
+        if all(sides) and set(sides) != {BOTH}:
+            return True  # a column with only L may mean left or low
+        pairs = zip(column.cells.values(), sides, strict=True)
+        mentions = sum(len(own) == 1 or bool(scan_facts.sides_among(tokens_of(cell))) for cell, own in pairs)
         if 2 * mentions <= sum(len(group.rows) for group in self.groups):
             return False
         return NOTHING.union(*sides_of_scans(self.groups).values()) == BOTH
@@ -323,7 +347,17 @@ class _Rule:
             matches = column.by_each_number(kind)
             # Any small number fits some of the paths by chance.
             likely = (match for match in matches if match.narrowed and 2 * match.hits >= match.judged)
+            likely = (match for match in likely if not self._may_count_files(column, match))
             yield (match for match in likely if not self._divides_study(match) and not self._is_sparse(column, match))
+
+    def _may_count_files(self, column: Column, match: Match) -> bool:
+        """Return whether the numbers that fit a column of visits may as well count the files of one visit."""
+        if match.aspect is not Aspect.VISIT or self._declared(column) or self._tells_rows_apart(column):
+            return False
+        if any(facts.study for facts in self.groups[0].facts.values()):
+            return False  # the headers show which files belong to one visit
+        numbers = set(map(int, match.shown))
+        return len(numbers) == max(numbers) - min(numbers) + 1
 
     def _is_sparse(self, column: Column, match: Match) -> bool:
         """Return whether a column of visits would fit only a few scans, as a week does among numbered frames."""
@@ -354,9 +388,11 @@ class _Rule:
         return match.narrowed > 0 and is_telling and 2 * match.hits >= match.judged
 
     def _may_be_chance(self, column: Column, match: Match) -> bool:
-        """Return whether a column of any name fits many patients, but too few to select."""
+        """Return whether a column of any name fits many patients, but too few or too doubtfully to select."""
         if match.aspect is Aspect.SIDE or self._is_meant(column, aspect_of(column.heading)):
             return False
+        if _OF_HISTORY.search(class_name(column.heading)) and not self._rank(column):
+            return True
         if match.hits >= _NEARLY_ALL * match.judged:
             return False
         if match.aspect is not Aspect.NAME:
@@ -405,7 +441,7 @@ class _Rule:
                     selection.doubts[column.position] |= lines
         for group in () if is_declared else match.varied:
             blank = [row for row in group.rows if row.line not in column.cells and self._has_class(row)]
-            selection.doubts[column.position].update(row.line for row in blank)
+            selection.doubts[column.position].update(row.line for row in blank if row.line not in column.unrestricted)
         if match.aspect in (Aspect.DATE, Aspect.VISIT):
             of_studies = {each.row.line for each in selection.named if each.is_study}
             picked = {line: scans for line, scans in picked.items() if line not in of_studies}
@@ -432,35 +468,58 @@ class _Rule:
     def _has_class(self, row: Row) -> bool:
         return any(columns.class_in(row.cells[column]) for column in self.targets)
 
-    def _narrow_sided_targets(self, selection: RowSelection) -> None:
-        """Keep a target such as glaucoma_left from the right eye. An abbreviation needs a twin, as OS has in OD."""
-        headings = [_split_side(heading) for heading in self.table.columns]
-        for target in self.targets:
-            side, rest = headings[target]
-            is_ignored = self.description.selecting_columns.get(class_name(self.table.columns[target])) is False
-            has_side = (BOTH - side, rest) in headings or _names_side_of_scan(self.table.columns[target])
-            if side and has_side and not is_ignored:
-                sides = sides_of_scans(self.groups)
-                if others := frozenset(scan for scan, own in sides.items() if own == BOTH - side):
-                    selection.other_side[target] = others
-                    selection.columns.setdefault(target, Aspect.SIDE)
+    def _narrow_target(self, target: Column, selection: RowSelection) -> None:
+        """Keep a target such as glaucoma_left from the right eye, and dx_v1 from the second visit."""
+        if self._declared(target) is False:
+            return
+        if side := side_of_target(target.heading, self.table.columns):
+            sides = sides_of_scans(self.groups)
+            others = {scan for scan, own in sides.items() if own == BOTH - side}
+            unknown = {scan for scan, own in sides.items() if not own}
+            self._restrict(target, Aspect.SIDE, others, unknown, selection)
+        for scope in scopes_of_target(target.heading, self.table.columns):
+            self._narrow_to_scope(target, scope, selection)
+
+    def _narrow_to_scope(self, target: Column, scope: Scope, selection: RowSelection) -> None:
+        """Select for a target as a column would that has the same visit or view in every row."""
+        column = Column(target.position, scope.column, dict.fromkeys(selection.scans, scope.cell), self.groups)
+        aspect = aspect_of(scope.column)
+        picked: dict[int, frozenset[int]] = {}
+        matches = [match for match in self._matches(column) if not self._may_be_chance(column, match)]
+        if matches:
+            picked = self._best(matches, {column.position: column}).picked
+        elif not self._is_meant(column, aspect):
+            return  # the numbers in grade_reader1 and grade_reader2 are not about scans
+        others: set[int] = set()
+        unknown: set[int] = set()
+        for group in self.groups:
+            line = group.rows[0].line
+            if line in picked:
+                others |= group.scans - picked[line]
+            elif self._is_unsettled(column, aspect, group):
+                unknown |= group.scans
+        self._restrict(target, aspect, others, unknown, selection)
+
+    def _restrict(
+        self, target: Column, aspect: Aspect, others: set[int], unknown: set[int], selection: RowSelection
+    ) -> None:
+        """Keep a target from the `others`, and doubt its rows if they label scans whose `aspect` is `unknown`."""
+        position = target.position
+        if others:
+            selection.other_scans[position] = frozenset(others.union(selection.other_scans.get(position, ())))
+            selection.columns.setdefault(position, aspect)
+        if self._declared(target) and position in selection.columns:
+            return
+        for row, *_ in selection.named:
+            scans = selection.scans[row.line]
+            if len(scans) > 1 and not unknown.isdisjoint(scans) and columns.class_in(row.cells[position]):
+                selection.doubts[position].add(row.line)
+                selection.suspected[position] = aspect
 
 
 def _suggests_side(column: Column) -> bool:
     return _OF_SIDE.fullmatch(" ".join(tokens_of(column.heading))) is not None
 
 
-def _names_side_of_scan(heading: str) -> bool:
-    is_of_other = any(pattern.search(class_name(heading)) for pattern in (_OF_PERSON, _OF_HEART))
-    return bool(scan_facts.sides_among(tokens_of(heading))) and not is_of_other
-
-
 def _cells_of(column: Column, group: Group) -> set[str]:
     return {class_name(column.cells[row.line]) for row in group.rows if row.line in column.cells}
-
-
-def _split_side(heading: str) -> tuple[frozenset[str], tuple[str, ...]]:
-    """Return the one side in a column's name, if any, and the name's other words."""
-    tokens = tokens_of(heading)
-    rest = tuple(token for token in tokens if not scan_facts.side_in_names([(token,)], with_letters=True))
-    return scan_facts.side_in_names([tokens], with_letters=True), rest

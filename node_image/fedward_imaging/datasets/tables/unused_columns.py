@@ -108,7 +108,7 @@ def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Cas
 
     aspects = " and ".join(dict.fromkeys(selection.columns.values()))
     ignoring = declaration([table.columns[column] for column in selection.columns], selects=False)
-    unselected = selection.unselected.union(*selection.other_side.values())
+    unselected = selection.unselected.union(*selection.other_scans.values())
     notices = notice_about(
         names_of(scan for scan in unselected if not cases[scan].classes),
         NoticeCode.CLASS_UNKNOWN,
@@ -131,9 +131,10 @@ def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Cas
             names_of(scan for line in lines for scan in selection.scans[line]),
             NoticeCode.CELLS_UNCLEAR,
             "a row labels all scans of its patient, although a column seems to select among them; its cell is blank, "
-            "or the scans' paths do not show its value",
+            "or the scans' paths do not clearly show its value",
             'Fill in the cell, with "both" for two sides, and put its value into the paths, as in P01_left.png. If '
-            "these rows do describe all scans, add to dataset.json:",
+            'the paths have it already, set the column to true under "selectingColumns". '
+            "If these rows do describe all scans, add to dataset.json:",
             declaration([table.columns[column]], selects=column in selection.columns),
         )
     return notices

@@ -98,6 +98,11 @@ def test_a_side_that_no_scan_shows_is_reported(join, classes, source):
     assert ('also differ in "side"' in printed, "keep one" in printed, classes()) == (True, False, "----")
 
 
+def test_a_targets_side_that_no_scan_shows_is_reported(join, source):
+    mammograms(source, ImageLaterality=None)
+    assert "the DICOM files do not show it" in join("dx_left,dx_right", "a,b", target="dx_left")
+
+
 def test_the_number_of_a_series_folder_is_no_visit(join, classes, source):
     mammograms(source)
     assert 'also differ in "visit"' in join("visit,dx", "1,a", "2,b", code=1)
@@ -106,12 +111,22 @@ def test_the_number_of_a_series_folder_is_no_visit(join, classes, source):
 
 def test_a_corrected_side_moves_the_class_and_another_table_adds_to_it(join, classes, source):
     mammograms(source)
-    join("side,dx", "L,a")
-    join("side,dx", "R,a")
-    assert classes() == "--aa"
+    join("side,view,dx", "L,CC,a", "L,MLO,b")
+    join("side,view,dx", "R,CC,a", "L,MLO,b")
+    assert classes() == "-baa"
     shutil.rmtree(source / "1")
     join("side,dx", "L,a", name="more.csv")
     assert classes() == "aaaa"
+
+
+@pytest.mark.parametrize("forgotten", [(), ("origins",)])
+def test_a_table_of_the_same_name_with_only_new_rows_keeps_earlier_classes(join, classes, source, tmp_path, forgotten):
+    mammograms(source)
+    join("date,dx", "2020-02-01,a")
+    forget(tmp_path, *forgotten)
+    for _ in range(2):
+        assert "keeps its earlier class" in join("date,dx", "2021-03-04,a")
+        assert classes() == "aaaa"
 
 
 def test_importing_again_corrects_the_classes_of_an_earlier_release(join, classes, source, tmp_path):

@@ -33,8 +33,8 @@ def read(root, files, patients=PATIENTS, target="dx"):
     return classes
 
 
-def warnings(root):
-    return [(each.code, each.setting) for each in find_classified(root, {"dx": ()}).notices]
+def warnings(root, target="dx"):
+    return [(each.code, each.setting) for each in find_classified(root, {target: ()}).notices]
 
 
 def refusal(root):
@@ -79,6 +79,10 @@ SELECTING = {
     "image": (NUMBERED, "image", ["1,a", "2,b"], "ab"),
     "file": (("{}/1", "{}/2"), "file", ["2.png,a"], "-a"),
     "slices": (("{}_s009", "{}_s010", "{}_s011"), "slice", ["9-10,a", "11,b"], "aab"),
+    "a dash": (("{}_s9", "{}_s10", "{}_s11"), "slice", ["9\N{EN DASH}10,a", "11,b"], "aab"),
+    "a range in words": (("{}_v1", "{}_v2", "{}_v3", "{}_v4"), "visit", ["1 to 3,a"], "aaa-"),
+    "months that count no files": (("{}_0", "{}_12"), "month", ["12,a"], "-a"),
+    "a row for each biopsy": (DATED, "biopsy_date", ["2020-02-01,a", "2021-03-04,b"], "ab"),
     "any word": (("{}_arterial", "{}_venous"), "contrast", ["venous,a"], "-a"),
     "any label": (("{}_lesion1", "{}_lesion2"), "lesion_no", ["1,a", "2,b"], "ab"),
 }
@@ -99,7 +103,7 @@ UNSELECTING = {
     "age": (EYES, "age", ["51,a"]),
     "handedness": (EYES, "handedness", ["left,a"]),
     "dominant eye": (EYES, "dominant_eye", ["right,a"]),
-    "a code": (EYES, "risk", ["L,a"]),
+    "a code": (EYES, "risk", ["H,a"]),
     "a vertebra": (EYES, "level", ["L4,a"]),
     "a grade": (NUMBERED, "grade", ["2,a"]),
     "a group": (("{}_a", "{}_b"), "group", ["B,a"]),
@@ -130,6 +134,13 @@ def test_other_rows_label_all_scans_of_their_patient(tmp_path, name):
         (("{}_slice1", "{}_slice2"), "first_slice", "2"),
         (tuple(f"{{}}_{frame}" for frame in range(18, 24)), "week", "20"),
         (EYES, "location", "left upper quadrant"),
+        (EYES, "Lokalisation", "L"),
+        (NUMBERED, "Lokalisation", "OD"),
+        (("{}_pre", "{}_post"), "menopause", "pre"),
+        (DATED, "surgery_date", "2020-02-01"),
+        (DATED, "diagnosis_year", "2020"),
+        (NUMBERED, "visit", "1"),
+        (("{}_1", "{}_2", "{}_3", "{}_4"), "month", "3"),
     ],
 )
 def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, cell):
@@ -153,6 +164,22 @@ def test_a_column_that_may_fit_by_chance_gets_a_warning_instead_of_selecting(tmp
     table(tmp_path, "\n".join([f"patient,{header},dx", *map("{},{},a".format, PATIENTS, cells)]))
     assert read(tmp_path, files) == "aa"
     assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{header}": false}}')]
+
+
+@pytest.mark.parametrize(
+    ("files", "header", "first", "cell"),
+    [
+        (EYES, "eye", "L", "all"),
+        (("{}_CC", "{}_MLO"), "view", "CC", "both"),
+        (("{}_v1", "{}_v2"), "visit", "1", "All"),
+        (("{}_slice1", "{}_slice2"), "slice", "1", "all slices"),
+    ],
+)
+def test_a_cell_may_select_all_scans(tmp_path, files, header, first, cell):
+    study(tmp_path, files, header, patients=PATIENTS[:2])
+    table(tmp_path, f"patient,{header},dx\nP01,{first},a\nP02,{cell},b\n")
+    assert (read(tmp_path, files, ["P01"]), read(tmp_path, files, ["P02"])) == ("a-", "bb")
+    assert [code for code, _ in warnings(tmp_path)] == ["ClassUnknown"]
 
 
 def test_a_row_for_the_other_eye_does_not_label_the_only_one_scanned(tmp_path):
@@ -226,6 +253,56 @@ def test_a_target_of_one_side_labels_no_scan_of_the_other(tmp_path):
     assert [read(tmp_path, EYES, target=target) for target in targets] == ["a-", "bb", "cc"]
 
 
+@pytest.mark.parametrize(
+    ("files", "header", "expected"),
+    [
+        (("{}_v1", "{}_v2"), "dx_v1,dx_v2", "a-"),
+        (("{}/visit1/x", "{}/visit2/x"), "V2 dx,V1 dx", "-a"),
+        (("{}_baseline", "{}_followup"), "dx_follow_up,dx_baseline", "-a"),
+        (("{}_6m", "{}_12m"), "dx_6m,dx_12m", "a-"),
+        (("{}_lesion1", "{}_lesion2"), "lesion2_dx,lesion1_dx", "-a"),
+        (VIEWS, "dx_left_MLO,dx_left_CC", "-a--"),
+        (NUMBERED, "grade_reader1,grade_reader2", "aa"),
+        (NUMBERED, "dx_1,dx_2", "aa"),
+        (("{}",), "dx_v1,dx_v2", "a"),
+        (("{}",), "effusion_left,effusion_right", "a"),
+    ],
+)
+def test_a_target_of_one_visit_or_view_labels_no_other_scan(tmp_path, files, header, expected):
+    target = header.split(",")[0]
+    study(tmp_path, files, header, "a,b,c")
+    assert read(tmp_path, files, target=target) == expected
+    assert [code for code, _ in warnings(tmp_path, target)] == ["ClassUnknown"] * ("-" in expected)
+
+
+@pytest.mark.parametrize(
+    ("files", "header", "expected"),
+    [
+        (NUMBERED, "dx_left,dx_right", "aa"),
+        ((*EYES, "{}_overview"), "dx_left,dx_right", "a-a"),
+        (NUMBERED, "dx_v1,dx_v2", "aa"),
+        (DATED, "dx_baseline,dx_m12", "aa"),
+        (("{}_v1_a", "{}_v1_b"), "dx_v2,dx_v1", "aa"),
+        (NUMBERED, "dx_cc,dx_mlo", "aa"),
+    ],
+)
+def test_a_target_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, expected):
+    target = header.split(",")[0]
+    study(tmp_path, files, header, "a,b,c")
+    assert read(tmp_path, files, target=target) == expected
+    line = dict(warnings(tmp_path, target))["CellsUnclear"]
+    declare(tmp_path, **json.loads(f"{{{line}}}"))
+    assert read(tmp_path, files, target=target) == expected
+    assert "CellsUnclear" not in dict(warnings(tmp_path, target))
+
+
+@pytest.mark.parametrize(("header", "row", "target"), [("visit", "2,a", "dx"), ("dx_v2,dx_v1", "a,b,c", "dx_v2")])
+def test_running_numbers_are_visits_once_that_is_declared(tmp_path, header, row, target):
+    study(tmp_path, NUMBERED, header, row)
+    declare(tmp_path, selectingColumns={header.split(",")[0]: True})
+    assert read(tmp_path, NUMBERED, target=target) == "-a"
+
+
 def test_a_side_that_the_studys_name_repeats_needs_no_warning(tmp_path):
     pictures(tmp_path, [f"P1_{side}/{view}.png" for side in "LR" for view in ("CC", "MLO")])
     table(tmp_path, "case,side,dx\nP1_L,left,a\nP1_R,right,b\n")
@@ -268,7 +345,7 @@ def test_codes_for_sides_stop_until_they_are_declared(tmp_path):
     ("files", "header", "row"),
     [
         (("{}_20200102", "{}_20200201"), "date", "01/02/2020,a"),
-        (("{}_1_2", "{}_2_1"), "visit", "1,a"),
+        (("{}_1_2", "{}_2_1"), "image", "1,a"),
         (EYES, "tumour_side,biopsy_side", "left,right,a"),
     ],
 )

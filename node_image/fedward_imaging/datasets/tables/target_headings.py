@@ -1,0 +1,77 @@
+"""Read from a target's heading which scans it is about, as glaucoma_left is about a side and dx_v1 about a visit."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from fedward_imaging.datasets.tables import scan_facts
+from fedward_imaging.datasets.tables.column_matching import Aspect, aspect_of
+from fedward_imaging.datasets.tables.scan_facts import BOTH, NOTHING, tokens_of
+from fedward_imaging.datasets.words import Words
+from fedward_protocol.datasets.classes import class_name
+
+OF_PERSON = re.compile("handed|dominan|händig|haendig|preferred|writing")
+"""Matches the heading of a column whose left and right describe the person, and not a scan."""
+_OF_HEART = re.compile("ventri|atri|bundle|heart|coronary")
+"""Matches a target whose left or right is a part of the heart, which a scan of either eye may predict."""
+_TIME = "([dwmy]|(day|week|month|year)s?)"
+_VISIT = re.compile(rf"([vt]|{_TIME}) \d+|\d+ {_TIME}|(baseline|bl|screening|follow ?up|fu|(pre|post)(op)?)( \d+)?")
+
+
+class Scope(NamedTuple):
+    """The part of a heading that could be a column of its own: dx_v1 has the `cell` "v 1" of a `column` "visit"."""
+
+    column: str
+    cell: str
+
+
+def side_of_target(heading: str, headings: Sequence[str]) -> frozenset[str]:
+    """Return the side that a target is about, if any. An abbreviation needs a twin in `headings`, as OS has in OD."""
+    side, rest = _split_side(heading)
+    if side and (BOTH - side, rest) in map(_split_side, headings):
+        return side
+    is_of_other = any(pattern.search(class_name(heading)) for pattern in (OF_PERSON, _OF_HEART))
+    return side if scan_facts.sides_among(tokens_of(heading)) and not is_of_other else NOTHING
+
+
+def scopes_of_target(heading: str, headings: Sequence[str]) -> list[Scope]:
+    """Return the visit, view or numbered thing in which a target differs from a twin, as dx_v1 does from dx_v2."""
+    own = _split_scopes(heading)
+    others = [pair for other in headings for pair in _split_scopes(other)] if own else []
+    return [
+        scope
+        for scope, rest in own
+        if any(words == rest and twin.column == scope.column and twin.cell != scope.cell for twin, words in others)
+    ]
+
+
+def _split_side(heading: str) -> tuple[frozenset[str], Words]:
+    """Return the one side in a column's name, if any, and the name's other words."""
+    tokens = tokens_of(heading)
+    rest = tuple(token for token in tokens if not scan_facts.side_in_names([(token,)], with_letters=True))
+    return scan_facts.side_in_names([tokens], with_letters=True), rest
+
+
+def _split_scopes(heading: str) -> list[tuple[Scope, Words]]:
+    """Return each scope of up to three words in a heading, with the heading's other words."""
+    _, tokens = _split_side(heading)
+    found = []
+    for start in range(len(tokens)):
+        for end in range(start + 1, min(start + 3, len(tokens)) + 1):
+            rest = tokens[:start] + tokens[end:]
+            if rest and (column := _column_for(tokens[start:end])):
+                found.append((Scope(column, " ".join(tokens[start:end])), rest))
+    return found
+
+
+def _column_for(words: Words) -> str:
+    """Return the heading of a column that could have these words as a cell, or "" if there is none."""
+    if _VISIT.fullmatch(" ".join(words)):
+        return Aspect.VISIT
+    if len(words) == 1 and scan_facts.views_among(words):
+        return Aspect.VIEW
+    if len(words) == 2 and words[0].isalpha() and words[1].isdecimal():
+        return Aspect.VISIT if aspect_of(words[0]) is Aspect.VISIT else words[0]
+    return ""
