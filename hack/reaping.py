@@ -1,5 +1,7 @@
 """End the process groups that this process has started once it has ended itself, even if it was killed."""
 
+import atexit
+import contextlib
 import functools
 import subprocess
 import sys
@@ -14,7 +16,7 @@ _LOCK = threading.Lock()
 @functools.cache
 def _reaper() -> subprocess.Popen[bytes]:
     # In a session of its own, it survives a signal to this process's group.
-    return subprocess.Popen(
+    process = subprocess.Popen(
         [sys.executable, "-I", "-S", reaper.__file__],
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
@@ -22,6 +24,15 @@ def _reaper() -> subprocess.Popen[bytes]:
         bufsize=0,
         start_new_session=True,
     )
+    atexit.register(_finish, process)
+    return process
+
+
+def _finish(process: subprocess.Popen[bytes]) -> None:
+    process.stdin.close()
+    # A forked child may still hold the pipe. The reaper then acts once that has ended too.
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        process.wait(1)
 
 
 def _send(line: str) -> None:

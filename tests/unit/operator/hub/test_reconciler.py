@@ -222,7 +222,7 @@ async def test_a_classifier_has_the_class_order_of_the_job_that_it_starts_from(h
 )
 @pytest.mark.parametrize(("version", "threshold"), [("0.4.0", 0.25), ("0.3.0", None)])
 async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weights(hub, initial, version, threshold):
-    earlier = plan_for(hospital(), training={"patch": [56, 42]})
+    earlier = plan_for(hospital(), versions=["0.10.0"], training={"patch": [56, 42]})
     files = {"plan.json": earlier.canonical().decode()}
     hub.api.writes.append((kinds.CONFIG_MAP, {"metadata": {"name": naming.plan("earlier")}, "data": files}))
     model = {"sha256": "e" * 64, "thresholds": {"malignant": 0.25}}
@@ -244,7 +244,8 @@ async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weight
 
 @pytest.mark.parametrize("version", ["0.8.0", "0.9.0"])
 async def test_a_job_with_only_external_sites_needs_no_statistics_and_counts_them_for_its_quorum(hub, version):
-    earlier = plan_for(hospital(), training={"patch": [56, 42]}).model_copy(update={"sites": ("elsewhere",)})
+    earlier = plan_for(hospital(), versions=["0.10.0"], training={"patch": [56, 42]})
+    earlier = earlier.model_copy(update={"sites": ("elsewhere",)})
     files = {"plan.json": earlier.canonical().decode()}
     hub.api.writes.append((kinds.CONFIG_MAP, {"metadata": {"name": naming.plan("earlier")}, "data": files}))
     model = {"sha256": "e" * 64, "thresholds": {"malignant": 0.25}}
