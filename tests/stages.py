@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from tests.timing import CPU_PROPERTY
 
-BUDGETS = {"test": 345, "process": 2000, "extended": 1500}
+BUDGETS = {"test": 345, "process": 1750, "extended": 920}
 """The CPU seconds that each stage's tests may take on the reference machine. A budget never rises."""
 QUICK_SHARE = 0.9
 """The share of its budget that a recording fills in `make test`. The rest is room for new tests."""
