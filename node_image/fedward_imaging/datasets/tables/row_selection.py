@@ -35,7 +35,13 @@ from fedward_imaging.datasets.tables.column_matching import (
 )
 from fedward_imaging.datasets.tables.scan_facts import BOTH, NOTHING, ScanFacts, tokens_of
 from fedward_imaging.datasets.tables.table import Row, Table
-from fedward_imaging.datasets.tables.target_headings import OF_PERSON, Scope, scopes_of_target, side_of_target
+from fedward_imaging.datasets.tables.target_headings import (
+    OF_PERSON,
+    Scope,
+    doubtful_visit,
+    scopes_of_target,
+    side_of_target,
+)
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
@@ -249,7 +255,8 @@ class _Rule:
 
     def _selects_by_heading(self, target: Column) -> bool:
         headings = self.table.columns
-        return bool(side_of_target(target.heading, headings) or scopes_of_target(target.heading, headings))
+        readers = (side_of_target, scopes_of_target, doubtful_visit)
+        return any(read(target.heading, headings) for read in readers)
 
     def _rank(self, column: Column) -> int:
         """Return how surely a column is meant to select: by declaration, by name, or as a patient's rows differ."""
@@ -479,6 +486,20 @@ class _Rule:
             self._restrict(target, Aspect.SIDE, others, unknown, selection)
         for scope in scopes_of_target(target.heading, self.table.columns):
             self._narrow_to_scope(target, scope, selection)
+        if number := doubtful_visit(target.heading, self.table.columns):
+            self._doubt_visit(target, number, selection)
+
+    def _doubt_visit(self, target: Column, number: str, selection: RowSelection) -> None:
+        """Doubt a target such as dx_1 where only some of a patient's scans have its number, unless it is declared."""
+        if self._declared(target):
+            self._narrow_to_scope(target, Scope(Aspect.VISIT, f"v {number}"), selection)
+            return
+        unknown: set[int] = set()
+        for group in self.groups:
+            numbered = {scan for scan, pairs in group.numbers.items() if any(found == number for _, found in pairs)}
+            if numbered and numbered != group.scans:
+                unknown |= group.scans
+        self._restrict(target, Aspect.VISIT, set(), unknown, selection)
 
     def _narrow_to_scope(self, target: Column, scope: Scope, selection: RowSelection) -> None:
         """Select for a target as a column would that has the same visit or view in every row."""

@@ -47,6 +47,23 @@ def scopes_of_target(heading: str, headings: Sequence[str]) -> list[Scope]:
     ]
 
 
+def doubtful_visit(heading: str, headings: Sequence[str]) -> str | None:
+    """Return the number in a heading that may be a visit's, but may as well count diagnoses or versions.
+
+    That is so in dx_1 beside dx_2, and in a dx_v1 that has no twin.
+    """
+    *words, number = tokens_of(heading) or ("",)
+    if not number.isdecimal() or scopes_of_target(heading, headings):
+        return None
+    if len(words) > 1:
+        return number if words[-1] in ("v", "visit") else None
+    for other in headings:
+        *other_words, other_number = tokens_of(other) or ("",)
+        if words and other_words == words and other_number.isdecimal() and other_number != number:
+            return number
+    return None
+
+
 def _split_side(heading: str) -> tuple[frozenset[str], Words]:
     """Return the one side in a column's name, if any, and the name's other words."""
     tokens = tokens_of(heading)

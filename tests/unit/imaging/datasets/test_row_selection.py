@@ -263,7 +263,8 @@ def test_a_target_of_one_side_labels_no_scan_of_the_other(tmp_path):
         (("{}_lesion1", "{}_lesion2"), "lesion2_dx,lesion1_dx", "-a"),
         (VIEWS, "dx_left_MLO,dx_left_CC", "-a--"),
         (NUMBERED, "grade_reader1,grade_reader2", "aa"),
-        (NUMBERED, "dx_1,dx_2", "aa"),
+        (EYES, "dx_1,dx_2", "aa"),
+        (EYES, "dx_v2,age", "aa"),
         (("{}",), "dx_v1,dx_v2", "a"),
         (("{}",), "effusion_left,effusion_right", "a"),
     ],
@@ -284,6 +285,8 @@ def test_a_target_of_one_visit_or_view_labels_no_other_scan(tmp_path, files, hea
         (DATED, "dx_baseline,dx_m12", "aa"),
         (("{}_v1_a", "{}_v1_b"), "dx_v2,dx_v1", "aa"),
         (NUMBERED, "dx_cc,dx_mlo", "aa"),
+        (NUMBERED, "dx_1,dx_2", "aa"),
+        (("{}_v1", "{}_v2"), "dx_v1,age", "aa"),
     ],
 )
 def test_a_target_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, expected):
@@ -296,7 +299,15 @@ def test_a_target_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_pat
     assert "CellsUnclear" not in dict(warnings(tmp_path, target))
 
 
-@pytest.mark.parametrize(("header", "row", "target"), [("visit", "2,a", "dx"), ("dx_v2,dx_v1", "a,b,c", "dx_v2")])
+@pytest.mark.parametrize(
+    ("header", "row", "target"),
+    [
+        ("visit", "2,a", "dx"),
+        ("dx_v2,dx_v1", "a,b,c", "dx_v2"),
+        ("dx_2,dx_1", "a,b,c", "dx_2"),
+        ("dx_v2", "a,b", "dx_v2"),
+    ],
+)
 def test_running_numbers_are_visits_once_that_is_declared(tmp_path, header, row, target):
     study(tmp_path, NUMBERED, header, row)
     declare(tmp_path, selectingColumns={header.split(",")[0]: True})
