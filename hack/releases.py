@@ -24,6 +24,7 @@ VERSIONS = {
     "0.8.0": "b9e14b93",
     "0.9.0": "dc61f5e2",
     "0.10.0": "7d59fea8",
+    "0.11.0": "b59c76b6",
 }
 """The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())

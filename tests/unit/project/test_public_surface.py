@@ -63,6 +63,11 @@ OFFERED = {
 OFFERED["0.8.0"] = OFFERED["0.7.0"]
 OFFERED["0.9.0"] = OFFERED["0.8.0"] | {"fedward_cli.api": OFFERED["0.8.0"]["fedward_cli.api"] | {"evaluate"}}
 OFFERED["0.10.0"] = OFFERED["0.9.0"]
+OFFERED["0.11.0"] = OFFERED["0.10.0"] | {
+    "fedward": OFFERED["0.10.0"]["fedward"] | {"job_length"},
+    "fedward.lightning": {"fit"},
+    "fedward.transformers": {"train"},
+}
 ENTRY_POINTS = ("fedward_node.trainer.__main__", "fedward_imaging.training.pretrained")
 """The modules that the manual runs with `python -m`."""
 RENAMED_MESSAGES = {"Vitals": "Throughput"}
@@ -273,7 +278,8 @@ def test_the_pinned_names_include_the_releases_reference(version):
     page = (releases.unpacked(VERSIONS[version]) / "docs/reference/python.md").read_text()
     _, *sections = re.split(r"(?m)^## ", page)
     documented = {each.split()[0]: set(re.findall(r"(?m)^### (\w+)$", each)) for each in sections}
-    assert documented == {module: OFFERED[version][module] for module in ("fedward", "fedward_cli.api")}
+    only_in_guides = ("fedward_cli.data.split", "fedward_protocol.plan")
+    assert documented == {module: names for module, names in OFFERED[version].items() if module not in only_in_guides}
 
 
 @pytest.mark.parametrize("module", ENTRY_POINTS)
