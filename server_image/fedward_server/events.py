@@ -216,6 +216,8 @@ class ModelMade(Event):
     """Whether this model is final unless a score selects one. Releases up to 0.9 did not keep such a model."""
     compares_sites: bool = Field(False, exclude_if=lambda value: not value)
     """Whether models are from now on compared by their sites. Releases up to 0.10 compared only overall scores."""
+    bounds_age: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether a model from now on needs half of the rounds to win by its sites. Release 0.11 had no such bound."""
 
 
 class BudgetsSpent(Event):

@@ -226,7 +226,7 @@ class Job:
         seconds = self.clock.now() - started
         event = partial(events.ModelMade, model=model, seconds=seconds, shares=made.shares, measures=made.measures)
         is_fallback = closed.round == fallback_round(self.plan)
-        await self.record(lambda _, now: event(at=now, is_fallback=is_fallback, compares_sites=True))
+        await self.record(lambda _, now: event(at=now, is_fallback=is_fallback, compares_sites=True, bounds_age=True))
         for site, measure in made.measures.items():
             if measure.is_refused:
                 log.warning("update refused", extra={"site": site, "round": closed.round, "norm": measure.norm})

@@ -3,6 +3,8 @@
 A model's sites are those of the round that made it. Of two models, the one that lacks fewer sites is preferred, because
 a site that is away cannot report how much a model has forgotten of it. Otherwise the scores decide, at the sites that
 have scored both. With every site in every round, this is the model with the best score.
+
+A model wins by its sites only while it, or a model that it has beaten by score, has had half of the rounds so far.
 """
 
 from __future__ import annotations
@@ -47,6 +49,7 @@ class Candidate:
         reports: The validations, by site. A site may have answered without a score.
         scored: The sites whose reports have a score.
         score: The plan's metric over these sites.
+        beaten_round: The round of the latest model that has lost to this one by its score.
     """
 
     model: events.Model
@@ -55,6 +58,7 @@ class Candidate:
     reports: Mapping[str, Evaluated] = field(default_factory=dict)
     scored: frozenset[str] = frozenset()
     score: float | None = None
+    beaten_round: int = 0
 
     @property
     def round(self) -> int:
@@ -135,14 +139,16 @@ class Terms:
     Attributes:
         present: The sites that a model should not lack.
         revoked: The sites whose scores no longer count.
-        unavoidable: How many of the present sites every recent model has forgotten. A model gains nothing by having
-            forgotten fewer, or else the first rounds would win wherever some site is always away.
+        rounds: The number of rounds so far, which bounds the age of a model that wins by its sites.
+        unavoidable: How many of the present sites every recent model has forgotten. Release 0.11 had this allowance
+            instead of the bound, so it is 0 except in that release's journals.
     """
 
     plan: Plan
     present: frozenset[str]
     revoked: frozenset[str]
-    unavoidable: int
+    unavoidable: int = 0
+    rounds: int = 0
 
     def compare(self, older: Candidate, newer: Candidate) -> Verdict:
         """Compare two models by their sites, and then by their scores."""
@@ -159,6 +165,13 @@ class Terms:
     def prefer(self, older: Candidate, newer: Candidate) -> Candidate:
         """Return the better of two models."""
         return newer if self.compare(older, newer).replaces else older
+
+    def is_too_early(self, candidate: Candidate) -> bool:
+        """Return whether a model has had too few rounds to win by its sites.
+
+        Without this bound, the first rounds would win wherever some site is always away.
+        """
+        return is_outdated(max(candidate.round, candidate.beaten_round), self.rounds)
 
     def reserve(self, best: Candidate, candidates: Collection[Candidate]) -> Candidate | None:
         """Return the best of the trained models that have other sites than `best`."""
@@ -188,7 +201,7 @@ class Terms:
 
         if newer_lacks < older_lacks:
             return Verdict.BETTER
-        if newer_lacks > older_lacks:
+        if newer_lacks > older_lacks and not self.is_too_early(older):
             return Verdict.LACKING
         return None
 
@@ -251,12 +264,14 @@ class Selection:
     Attributes:
         compares_sites: False while the journal is that of a release before 0.11, which compared only overall scores.
         recently_forgotten: Each set of sites that a model of the later half of the rounds so far has forgotten, with
-            the round of the last such model.
-        finalist: The latest model that lacks no more sites than an earlier one. The last validation takes it.
+            the round of the last such model. Only the journals of release 0.11 need it.
+        finalist: The latest model that no earlier one beats by its sites. The last validation takes it.
         fallback: The model that is final if no score selects one. Without it, the finalist is.
         best: The best of the validated models.
         reserve: The best validated model with other sites than `best`. It takes over if a site lapses or returns.
         without_gain: The number of consecutive validations that have brought no gain on equal terms.
+        bounds_age: False while the journal is that of a release before 0.12, in which a model of any age could win by
+            its sites.
     """
 
     compares_sites: bool = False
@@ -268,6 +283,7 @@ class Selection:
     best: Candidate | None = None
     reserve: Candidate | None = None
     without_gain: int = 0
+    bounds_age: bool = False
 
     @property
     def chosen(self) -> Candidate | None:
@@ -314,6 +330,8 @@ class Selection:
                 updated = replace(updated, best=None, without_gain=0)
             elif finalist.round < number - 1:
                 finalist = self._trained_best.with_reports({}, plan)
+                if terms.is_too_early(finalist):
+                    finalist = latest
         return replace(updated, finalist=finalist, fallback=self._choose_fallback(made, finalist, terms))
 
     def _choose_finalist(self, latest: Candidate, terms: Terms) -> Candidate:
@@ -342,6 +360,8 @@ class Selection:
         """Return the terms without the sites that have lapsed by this round."""
         lapsed = {site for site, attended in self.attendance.items() if attended.has_lapsed(number)}
         present = frozenset(self.attendance) - lapsed - revoked
+        if self.bounds_age:
+            return Terms(plan, present, revoked, rounds=self.latest.round if self.latest else 0)
         unavoidable = min(len(sites & present) for sites in self.recently_forgotten)
         return Terms(plan, present, revoked, unavoidable)
 
@@ -371,6 +391,10 @@ class Selection:
         if holder.round > 0 and self._yields_to_finalist(new, self._terms(plan.rounds.count, plan, revoked)):
             best = holder
             verdict = Verdict.LACKING
+
+        if verdict is Verdict.WORSE and best is holder:
+            # An early peak is not too early, because the longer training has been tried.
+            best = replace(best, beaten_round=max(best.beaten_round, new.round))
 
         # Only a comparison on equal terms counts for early stopping.
         if verdict is Verdict.BETTER:

@@ -238,7 +238,8 @@ def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
 
 def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     """End the round that has made a model, and open the next one, or the final evaluation."""
-    state = _with_selection(state, replace(state.selection, compares_sites=event.compares_sites))
+    selection = replace(state.selection, compares_sites=event.compares_sites, bounds_age=event.bounds_age)
+    state = _with_selection(state, selection)
     counted: Collection[str] = ()
     # The round is scored only now, because one with secure aggregation may be closed again.
     if (closed := state.closed) is not None:

@@ -56,7 +56,12 @@ class Run:
                     shares = dict.fromkeys(closed.counted, 1 / len(closed.counted))
                     self.record(
                         events.ModelMade(
-                            at=self.now, model=model(closed.round), seconds=1, shares=shares, compares_sites=True
+                            at=self.now,
+                            model=model(closed.round),
+                            seconds=1,
+                            shares=shares,
+                            compares_sites=True,
+                            bounds_age=True,
                         )
                     )
                 case Wait():

@@ -43,7 +43,13 @@ class Rounds:
         model = events.Model(round=number, digest=made.model.digest, nbytes=made.model.nbytes)
         self.record(
             events.ModelMade(
-                at=0, model=model, seconds=0, shares=made.shares, measures=made.measures, compares_sites=True
+                at=0,
+                model=model,
+                seconds=0,
+                shares=made.shares,
+                measures=made.measures,
+                compares_sites=True,
+                bounds_age=True,
             )
         )
         return made.measures

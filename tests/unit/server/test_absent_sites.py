@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 from hack import releases
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient, update
 from tests.unit.server.metrics.simulated_job import SimulatedJob
@@ -241,6 +241,20 @@ def test_any_absences_end_with_a_trained_model_whose_file_was_always_kept(hard, 
     assert replay(job.plan, [events.from_json(events.to_json(event)) for event in job.history]) == job.state
 
 
+OUTAGES = st.lists(st.tuples(st.integers(1, 21), st.integers(1, 21)), max_size=2).map(
+    lambda outages: {number for first, length in outages for number in range(first, first + length)}
+)
+
+
+@given(st.fixed_dictionaries(dict.fromkeys(["hard", "third", "fourth"], OUTAGES)), st.integers(1, 20), st.booleans())
+@example({"hard": range(6, 9), "third": range(10, 17), "fourth": after(11)}, 1, False)
+@example({"hard": range(6, 9), "third": (), "fourth": [14, 15, 16, *after(18)]}, 7, True)
+def test_with_rising_scores_the_final_model_has_had_at_least_half_of_the_rounds(away, every, has_local_layers):
+    model = Model(network=Network(), local=("head.*",)) if has_local_layers else PROGRAM
+    job = run(away, lambda _, number: number / 100, rounds=20, every=every, model=model)
+    assert job.state.best.round >= 10
+
+
 def test_secure_aggregation_gives_the_same_choice():
     assert run({"hard": after(9)}, every=6, aggregation=FedAvg(secure=True)).state.best.round == 9
 
@@ -299,9 +313,10 @@ print(json.dumps([job.plan.canonical().decode(), job.state.best.round, job.state
 """
 
 
-def test_a_journal_of_release_0_10_keeps_its_choice_until_the_job_goes_on(tmp_path):
-    release = releases.VERSIONS["0.10.0"]
-    command = [sys.executable, "-c", JOURNAL_OF_THE_RELEASE, tmp_path / "journal.db"]
+def replayed(version, script, tmp_path):
+    """Replay the journal that a release writes. Return the job, and the release's choice, score and kept models."""
+    release = releases.VERSIONS[version]
+    command = [sys.executable, "-c", script, tmp_path / "journal.db"]
     environment = releases.environment(release)
     done = subprocess.run(command, cwd=releases.unpacked(release), env=environment, capture_output=True, check=True)
     plan, best, score, kept = json.loads(done.stdout)
@@ -309,6 +324,11 @@ def test_a_journal_of_release_0_10_keeps_its_choice_until_the_job_goes_on(tmp_pa
     job = SimulatedJob()
     job.plan, job.history = Plan.parse(plan.encode()), list(read_events(tmp_path / "journal.db"))
     job.restart()
+    return job, best, score, kept
+
+
+def test_a_journal_of_release_0_10_keeps_its_choice_until_the_job_goes_on(tmp_path):
+    job, best, score, kept = replayed("0.10.0", JOURNAL_OF_THE_RELEASE, tmp_path)
     assert (job.state.best.round, job.state.best_score) == (best, score) == (2, 0.52)
     assert sorted(model.round for model in job.state.kept_models) == kept
     assert job.state.best_sites.missing == {"hard": 0}
@@ -317,3 +337,32 @@ def test_a_journal_of_release_0_10_keeps_its_choice_until_the_job_goes_on(tmp_pa
         job.submit(site, {"dice": (rising(site, 6), 1)})
     job.close()
     assert job.state.best.round == 6
+
+
+TWO_OUTAGES_AND_A_DEPARTURE = """
+import asyncio, json, sys
+from pathlib import Path
+from tests.unit.server.test_absent_sites import run
+from fedward_server.journal import Journal
+
+away = {"hard": range(12, 19), "third": range(20, 34), "fourth": range(23, 99)}
+job = run(away, lambda _, number: number / 100, rounds=40, every=2)
+
+async def write():
+    async with Journal(Path(sys.argv[1])) as journal:
+        await journal.open()
+        await journal.append(*job.history)
+
+asyncio.run(write())
+kept = sorted(model.round for model in job.state.kept_models)
+print(json.dumps([job.plan.canonical().decode(), job.state.best.round, job.state.best_score, kept]))
+"""
+
+
+def test_a_journal_of_release_0_11_keeps_the_early_model_that_a_new_job_avoids(tmp_path):
+    job, best, score, kept = replayed("0.11.0", TWO_OUTAGES_AND_A_DEPARTURE, tmp_path)
+    assert (job.state.best.round, job.state.best_score) == (best, score) == (10, 0.1)
+    assert sorted(model.round for model in job.state.kept_models) == kept
+
+    away = {"hard": range(12, 19), "third": range(20, 34), "fourth": after(22)}
+    assert run(away, lambda _, number: number / 100, rounds=40, every=2).state.best.round >= 20

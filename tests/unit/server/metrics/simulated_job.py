@@ -68,6 +68,7 @@ class SimulatedJob:
             seconds=0.25,
             shares=shares,
             compares_sites=True,
+            bounds_age=True,
             **made,
         )
 
