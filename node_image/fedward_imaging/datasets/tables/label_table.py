@@ -1,10 +1,13 @@
-"""Give scans their classes, patients and splits from a table of labels."""
+"""Give scans their classes, patients and splits from a table of labels.
+
+`layout_of` finds the columns that name the scan, the patient and the split. `join_rows` then gives each scan its rows.
+"""
 
 from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -40,6 +43,7 @@ TABLE = "labels.csv"
 _MIN_ROUNDED_DIGITS = 7
 """A spreadsheet does not round an identifier that has fewer digits."""
 _MIN_IN_PART = 4
+"""This many cells of a long table can match scans by chance."""
 
 
 class NoScanNamedError(ExplainedError):
@@ -61,15 +65,30 @@ def read_label_table(path: Path, targets: Sequence[str]) -> Table:
 def possible_targets(table: Table) -> list[str]:
     """Return the columns that could be targets: those with few, short values, most of which are repeated."""
     targets: dict[str, str] = {}
-    for index, name in enumerate(table.columns):
-        counts = {cell: count for cell, count in Counter(table.values(index)).items() if columns.class_in(cell)}
-        classes = set(map(class_name, counts))
-        filled = sum(counts.values())
-        is_repeated = len(classes) < filled and len(classes) <= max(2, filled // 2)
-        is_target = 0 < len(name) <= LONGEST_NAME and not columns.is_key(name) and is_repeated
-        if is_target and not columns.why_no_classes(table, index):
-            targets.setdefault(class_name(name), name)
+    for column, name in enumerate(table.columns):
+        if not 0 < len(name) <= LONGEST_NAME:
+            continue
+        if columns.is_key(name):
+            continue
+        if not _repeats_its_values(table, column):
+            continue
+        if columns.why_no_classes(table, column):
+            continue
+        targets.setdefault(class_name(name), name)
     return list(targets.values())[:MOST_TARGETS]
+
+
+def _repeats_its_values(table: Table, column: int) -> bool:
+    classes = set()
+    filled = 0
+    for cell, count in Counter(table.values(column)).items():
+        if columns.class_in(cell):
+            classes.add(class_name(cell))
+            filled += count
+    if len(classes) == filled:
+        return False
+    # Even a table of three rows may have two classes.
+    return len(classes) <= max(2, filled // 2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,14 +110,19 @@ class Layout:
 
 def lacks_header(table: Table, index: RowIndex) -> bool:
     """Return whether a table has no header row, which shows in a first row that already names one of the scans."""
-
-    def names_most(column: int) -> bool:
-        return 2 * sum(bool(index.find(cell)) for cell in table.values(column)) > len(table.rows)
-
     if any(map(columns.is_key, table.columns)):
         return False
-    found = [index.find(name) for name in table.columns]
-    return any(0 < 2 * len(scans) < len(index.scans) and names_most(column) for column, scans in enumerate(found))
+    for column, heading in enumerate(table.columns):
+        scans = index.find(heading)
+        if not scans:
+            continue
+        if 2 * len(scans) >= len(index.scans):
+            # A true heading, such as "images", can be the name of the scans' folder.
+            continue
+        naming_rows = sum(bool(index.find(cell)) for cell in table.values(column))
+        if 2 * naming_rows > len(table.rows):
+            return True
+    return False
 
 
 def check_header(table: Table, index: RowIndex) -> None:
@@ -138,27 +162,36 @@ def layout_of(
 def _find_layout(
     table: Table, index: RowIndex, targets: Sequence[str], description: Description, *, for_classes: bool
 ) -> Layout:
-    scan = (
-        columns.declared_column(table, description.columns["scan"], "scan") if "scan" in description.columns else None
-    )
+    scan = None
+    if "scan" in description.columns:
+        scan = columns.declared_column(table, description.columns["scan"], "scan")
     patient = columns.column_for(table, "patient", columns.PATIENT, description)
     split = columns.column_for(table, "split", columns.SPLIT, description)
     positions = {target: columns.target_column(table, target) for target in targets}
+
+    by_outer_folders = None
     # A table beside masks that releases did not read must not change the patients, and with them the split.
-    is_open = for_classes and scan is None
-    by_patient = Layout(patient, patient, split, positions) if is_open and patient is not None else None
-    if by_patient and (layout := _by_patient_and_image(table, index, by_patient, description)):
-        return layout
-    outer = _in_outer_folders(table, index, by_patient) if by_patient else None
+    if for_classes and scan is None and patient is not None:
+        by_patient = Layout(patient, patient, split, positions)
+        by_patient_and_image = _by_patient_and_image(table, index, by_patient, description)
+        if by_patient_and_image:
+            return by_patient_and_image
+        by_outer_folders = _in_outer_folders(table, index, by_patient)
+
+    # Whole names take precedence over their starts.
     for is_loose in (False, True):
         search = _CaseColumns(table, index, patient, is_loose)
-        candidates = [scan] if scan is not None else search.candidates({*positions.values()})
-        if (case := next(filter(search.matches, candidates), None)) is not None:
-            if outer is None or not _crosses_patients(search, case, outer):
-                return Layout(case, patient, split, positions, is_loose)
-            break
-    if outer:
-        return outer
+        if scan is None:
+            case = search.first_matching(search.candidates(set(positions.values())))
+        else:
+            case = search.first_matching([scan])
+        if case is None:
+            continue
+        if by_outer_folders and _crosses_patients(search, case, by_outer_folders):
+            return by_outer_folders
+        return Layout(case, patient, split, positions, is_loose)
+    if by_outer_folders:
+        return by_outer_folders
     detail = f"names no scan of the folder below its header in line {table.header.line}"
     refused = table.invalid(detail, 'give files in a column "image", or names of cases in a column "case"')
     raise NoScanNamedError(refused.reason, refused.cause, refused.site_cause, refused.remedy)
@@ -166,9 +199,14 @@ def _find_layout(
 
 def _in_outer_folders(table: Table, index: RowIndex, layout: Layout) -> Layout | None:
     """Return a layout in which the patient names a folder around the scans' own, unless a column is to name them."""
-    if any(columns.columns_with(table, role) for role in (columns.FILE, columns.CASE)):
+    if _named_for_scans(table):
         return None
     return _with_level(table, index, layout)
+
+
+def _named_for_scans(table: Table) -> list[int]:
+    """Return the columns whose headings say that they name files, followed by those that name cases."""
+    return [*columns.columns_with(table, columns.FILE), *columns.columns_with(table, columns.CASE)]
 
 
 def _crosses_patients(search: _CaseColumns, case: int, outer: Layout) -> bool:
@@ -176,12 +214,17 @@ def _crosses_patients(search: _CaseColumns, case: int, outer: Layout) -> bool:
     if case == outer.patient:
         return False
     rows = _named_rows(search.table, outer, search.index, None)
-    return any(each.scans and not found <= each.scans for each, found in zip(rows, search.found(case), strict=True))
+    for of_patient, of_cell in zip(rows, search.found(case), strict=True):
+        if of_patient.scans and not of_cell <= of_patient.scans:
+            return True
+    return False
 
 
 def _with_level(table: Table, index: RowIndex, layout: Layout) -> Layout | None:
     level = index.level_of(columns.identifier_in(table, row, layout.case) for row in table.first_rows(layout.case))
-    return None if level is None else replace(layout, level=level)
+    if level is None:
+        return None
+    return replace(layout, level=level)
 
 
 def _by_patient_and_image(table: Table, index: RowIndex, layout: Layout, description: Description) -> Layout | None:
@@ -190,18 +233,30 @@ def _by_patient_and_image(table: Table, index: RowIndex, layout: Layout, descrip
     That is so if its cells, such as 1 and 2, recur from patient to patient, or name no scan by themselves.
     """
     images = columns.columns_with(table, columns.FILE)
-    if not images or columns.columns_with(table, columns.CASE):
+    if not images:
+        return None
+    if columns.columns_with(table, columns.CASE):
         return None
     exact = _CaseColumns(table, index, layout.patient, is_loose=False)
     loose = replace(exact, is_loose=True)
-    if any(not exact.recurs(column) and loose.matches(column) for column in images):
-        return None
-    search = next((each for each in (exact, loose) if each.matches(layout.case)), None)
-    found = replace(layout, is_loose=search.is_loose) if search else _with_level(table, index, layout)
+    for column in images:
+        if not exact.recurs(column) and loose.matches(column):
+            # This column names the scans without the patient's help.
+            return None
+
+    found: Layout | None
+    if exact.matches(layout.case):
+        found = replace(layout, is_loose=False)
+    elif loose.matches(layout.case):
+        found = replace(layout, is_loose=True)
+    else:
+        found = _with_level(table, index, layout)
     if found is None:
         return None
     selection = _select(table, found, index, _named_rows(table, found, index, None), description)
-    return None if selection.columns.keys().isdisjoint(images) else found
+    if selection.columns.keys().isdisjoint(images):
+        return None
+    return found
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,12 +269,24 @@ class _CaseColumns:
     is_loose: bool
 
     def found(self, column: int, rows: Iterable[Row] | None = None) -> list[frozenset[int]]:
-        cells = [columns.identifier_in(self.table, row, column) for row in rows or self.table.rows]
-        return [self.index.find(cell, is_patient=column == self.patient, is_loose=self.is_loose) for cell in cells]
+        """Return the scans that a column names in each of `rows`, or in each row of the table."""
+        is_patient = column == self.patient
+        found = []
+        for row in rows or self.table.rows:
+            cell = columns.identifier_in(self.table, row, column)
+            found.append(self.index.find(cell, is_patient=is_patient, is_loose=self.is_loose))
+        return found
 
     def matches(self, column: int) -> int:
+        """Return how many different scans, or groups of scans, a column names."""
         # A sample of rows could miss the few scans that a site has of a long table, so only repetitions are skipped.
         return len(set(self.found(column, self.table.first_rows(column))) - {frozenset()})
+
+    def first_matching(self, candidates: Iterable[int]) -> int | None:
+        for column in candidates:
+            if self.matches(column):
+                return column
+        return None
 
     def candidates(self, targets: set[int]) -> list[int]:
         """Return the positions of the columns that may identify each row's scan, the likeliest first.
@@ -227,37 +294,56 @@ class _CaseColumns:
         A column's header counts more than whether its cells match scans, because a column of row numbers would also
         match files named 1.png, 2.png, and so on. The columns in `targets` hold classes.
         """
-        table = self.table
-        others = [column for column in range(len(table.columns)) if column not in targets]
-        files = [each for each in others if self._holds_files(each)]
-        named = [column for role in (columns.FILE, columns.CASE) for column in columns.columns_with(table, role)]
-        if not any(column in named and self.matches(column) for column in files):
+        others = [column for column in range(len(self.table.columns)) if column not in targets]
+        files = list(filter(self._holds_files, others))
+        named = _named_for_scans(self.table)
+        named_files = [column for column in files if column in named]
+        if self.first_matching(named_files) is None:
             self._refuse_several(self._of_other_scans(files))
-        # Other columns count only if none is named for cases, or they could stand in for one whose names are all wrong.
         if files or named:
-            return sorted(
-                {*files, *named}, key=lambda column: (column not in files, [*named, column].index(column), column)
-            )
-        candidates = [each for each in others if table.columns[each] and self._names_most(each)]
-        if self.patient in candidates and any(self._is_within_patient(each) for each in candidates):
-            candidates.remove(self.patient)
-        elif self.patient in candidates:
-            candidates = [each for each in candidates if not self.recurs(each)]
+            # No other column counts, or it could stand in for one whose names are all wrong.
+            named_files.sort(key=named.index)
+            return list(dict.fromkeys([*named_files, *files, *named]))
+        return self._by_cells(others)
+
+    def _by_cells(self, others: Sequence[int]) -> list[int]:
+        """Return the candidates of a table in which no column holds files, or is named for scans."""
+        candidates = []
+        for column in others:
+            # A column without a heading holds the row numbers that pandas writes.
+            if self.table.columns[column] and self._names_most(column):
+                candidates.append(column)
+        if self.patient in candidates:
+            if any(map(self._is_within_patient, candidates)):
+                # Another column is more exact, because it names some of the patient's scans.
+                candidates.remove(self.patient)
+            else:
+                candidates = [column for column in candidates if not self.recurs(column)]
         self._refuse_several(candidates)
-        candidates = candidates or columns.columns_with(table, columns.UNSPECIFIC)
-        return candidates if self.patient is None else [*candidates, self.patient]
+        if not candidates:
+            candidates = columns.columns_with(self.table, columns.UNSPECIFIC)
+        if self.patient is None:
+            return candidates
+        return [*candidates, self.patient]
 
     def recurs(self, column: int) -> bool:
         """Return whether different patients share a cell of this column, as they share a date or an image's number."""
         if self.patient is None:
             return False
-        pairs = {(row.cells[column], caseless(row.cells[self.patient])) for row in self.table.rows}
-        cells = [cell for cell, patient in pairs if cell and patient]
-        return len(set(cells)) < len(cells)
+        patient_of: dict[str, str] = {}
+        for row in self.table.rows:
+            cell = row.cells[column]
+            patient = caseless(row.cells[self.patient])
+            if not cell or not patient:
+                continue
+            if patient_of.setdefault(cell, patient) != patient:
+                return True
+        return False
 
     def _holds_files(self, column: int) -> bool:
         counts = Counter(self.table.values(column))
-        return 2 * sum(count for cell, count in counts.items() if ending_of(cell)) > len(self.table.rows)
+        files = sum(count for cell, count in counts.items() if ending_of(cell))
+        return 2 * files > len(self.table.rows)
 
     def _names_most(self, column: int) -> bool:
         """Return whether a column names a scan in most of its rows, or names most of the folder's scans."""
@@ -266,9 +352,12 @@ class _CaseColumns:
         matches = self.matches(column)
         if not matches:
             return False
-        is_for_part = matches > _MIN_IN_PART and 2 * matches > len(self.index.scans)
-        is_text = not all(cell.isdecimal() for cell in self.table.values(column))
-        return 2 * matches > self._count_records(column) or (is_for_part and is_text)
+        if 2 * matches > self._count_records(column):
+            return True
+        # A site may hold a small part of a long table. But a long column of numbers fits numbered files by chance.
+        if all(map(str.isdecimal, self.table.values(column))):
+            return False
+        return matches > _MIN_IN_PART and 2 * matches > len(self.index.scans)
 
     def _is_measurement(self, cell: str) -> bool:
         """Return whether a cell is a number such as 4.5E+06 that cannot be a scan's name, rounded by a spreadsheet."""
@@ -281,7 +370,9 @@ class _CaseColumns:
         """Return the number of rows, in which those that repeat an identifier such as record_id count once."""
         is_identifier = columns.is_identifier(self.table.columns[column])
         distinct = len(set(self.table.values(column)))
-        return distinct if is_identifier and 2 * distinct > len(self.index.scans) else len(self.table.rows)
+        if is_identifier and 2 * distinct > len(self.index.scans):
+            return distinct
+        return len(self.table.rows)
 
     def _is_within_patient(self, column: int) -> bool:
         if self.patient is None or column == self.patient:
@@ -297,8 +388,11 @@ class _CaseColumns:
         chosen: dict[int, frozenset[int]] = {}
         for column in files:
             scans = frozenset().union(*set(self.found(column)))
-            if scans and all(2 * len(scans & earlier) < len(scans) for earlier in chosen.values()):
-                chosen[column] = scans
+            if not scans:
+                continue
+            if any(2 * len(scans & earlier) >= len(scans) for earlier in chosen.values()):
+                continue
+            chosen[column] = scans
         return list(chosen)
 
     def _refuse_several(self, candidates: Sequence[int]) -> None:
@@ -332,43 +426,82 @@ def join_rows(
         RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
     """
     named = _named_rows(table, layout, index, split)
-    # The patient is the same whichever scans a row describes.
-    selection = _select(table, layout, index, named if layout.targets else [], description)
-    rows: dict[int, list[Row]] = defaultdict(list)
-    naming: dict[frozenset[int], Row] = {}
-    strays = []
-    has_studies = False
-    for row, cell, found, _ in named:
-        selected = selection.scans.get(row.line, found)
-        is_group = len(found) < 2 or layout.case == layout.patient or index.is_study(cell)
-        if len(selected) > 1 and not is_group:
-            detail = f"has a name in line {row.line} that matches {len(found)} scans"
-            raise table.invalid(detail, "give the file name with its folder and extension")
-        has_studies |= len(found) > 1
-        if is_group:
-            naming.setdefault(found, row)
-        for position in selected:
-            rows[position].append(row)
-        if not found and any(columns.class_in(row.cells[column]) for column in layout.targets.values()):
-            strays.append(row)
-    if has_studies and layout.patient is None and not any(scan.patient for scan in index.scans):
-        layout = replace(layout, patient=layout.case)  # the views of a study must stay together
+    if layout.targets:
+        selection = _select(table, layout, index, named, description)
+    else:
+        # The patient is the same whichever scans a row describes.
+        selection = _select(table, layout, index, [], description)
+    rows, group_rows = _rows_of_scans(table, layout, index, named, selection)
+
+    has_studies = any(len(each.scans) > 1 for each in named)
+    has_patients = layout.patient is not None or any(scan.patient for scan in index.scans)
+    if has_studies and not has_patients:
+        # The views of a study must stay together.
+        layout = replace(layout, patient=layout.case)
+
     cases = []
     for position, scan in enumerate(index.scans):
         own = _without_other_targets(layout, selection, position)
         cases.append(_described(table, own, scan, rows[position], description))
-    # A scan that no row selects has no class, but still belongs to the patient.
-    for position, row in {scan: row for scans, row in naming.items() for scan in scans if not rows[scan]}.items():
+    for position, row in group_rows.items():
+        if rows[position]:
+            continue
+        # A scan that no row selects has no class, but still belongs to the patient.
         case = _described(table, replace(layout, targets={}), cases[position], [row], description)
         cases[position] = replace(cases[position], patient=case.patient, aliases=case.aliases)
+    cases += _cases_without_scan(table, layout, named, description)
+    return cases, selection
+
+
+def _rows_of_scans(
+    table: Table, layout: Layout, index: RowIndex, named: Sequence[NamedRow], selection: RowSelection
+) -> tuple[dict[int, list[Row]], dict[int, Row]]:
+    """Return the rows that describe each scan, and for each scan a row that names its patient or study."""
+    rows: dict[int, list[Row]] = defaultdict(list)
+    first_rows: dict[frozenset[int], Row] = {}
+    for row, cell, found, _ in named:
+        selected = selection.scans.get(row.line, found)
+        if not _is_ambiguous(layout, index, cell, found):
+            first_rows.setdefault(found, row)
+        elif len(selected) > 1:
+            detail = f"has a name in line {row.line} that matches {len(found)} scans"
+            raise table.invalid(detail, "give the file name with its folder and extension")
+        for position in selected:
+            rows[position].append(row)
+    group_rows: dict[int, Row] = {}
+    for scans, row in first_rows.items():
+        group_rows.update(dict.fromkeys(scans, row))
+    return rows, group_rows
+
+
+def _is_ambiguous(layout: Layout, index: RowIndex, cell: str, found: frozenset[int]) -> bool:
+    """Return whether a cell matches several scans that do not belong together, as 1.png does in several folders."""
+    if len(found) < 2:
+        return False
+    if layout.case == layout.patient:
+        return False
+    return not index.is_study(cell)
+
+
+def _cases_without_scan(
+    table: Table, layout: Layout, named: Sequence[NamedRow], description: Description
+) -> list[Case]:
+    """Return an unreadable case for each row that has a class, but matches no scan."""
+    strays = []
+    for row, _, found, _ in named:
+        if found:
+            continue
+        if any(columns.class_in(row.cells[column]) for column in layout.targets.values()):
+            strays.append(row)
     lines = listed(str(row.line) for row in strays)
     detail = f"{table.title} names no scan of the folder in line {lines}"
     remedy = "correct the name, or remove the row"
+    cases = []
     for row in strays:
         name = stem_of(re.split(r"[/\\]", row.cells[layout.case])[-1]) or f"line {row.line}"
         stray = Case(name, {}, None, fault=(Reason.CASE_UNREADABLE, detail, remedy))
         cases.append(_described(table, layout, stray, [row], description))
-    return cases, selection
+    return cases
 
 
 def _without_other_targets(layout: Layout, selection: RowSelection, position: int) -> Layout:
@@ -395,14 +528,21 @@ def _named_rows(table: Table, layout: Layout, index: RowIndex, split: str | None
 def _select(
     table: Table, layout: Layout, index: RowIndex, named: Sequence[NamedRow], description: Description
 ) -> RowSelection:
-    def names_group(cell: str, scans: frozenset[int]) -> bool:
-        if len(scans) != 1:
-            return bool(scans)
-        return layout.case == layout.patient or not index.names_file(cell, min(scans))
-
-    groups = [each for each in named if names_group(each.key, each.scans)]
+    groups = [each for each in named if _names_group(layout, index, each)]
     keys = (layout.case, layout.patient, layout.split)
     return select_scans(table, groups, index.facts_of, keys, list(layout.targets.values()), description)
+
+
+def _names_group(layout: Layout, index: RowIndex, named: NamedRow) -> bool:
+    """Return whether a row names a patient or a study, among whose scans its other columns may select."""
+    if not named.scans:
+        return False
+    if len(named.scans) > 1:
+        return True
+    if layout.case == layout.patient:
+        # A patient's only scan can still be of another side than the row.
+        return True
+    return not index.names_file(named.key, min(named.scans))
 
 
 def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> frozenset[int]:
@@ -412,9 +552,15 @@ def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> froz
     """
     if split is None:
         return found
-    splits = {each: folder_split(folders_of(index.root, index.scans[each].files[0])) for each in found}
-    own = frozenset(each for each in found if splits[each] == split)
-    return own or frozenset(each for each in found if splits[each] != TEST)
+    in_split = set()
+    outside_test = set()
+    for position in found:
+        own = folder_split(folders_of(index.root, index.scans[position].files[0]))
+        if own == split:
+            in_split.add(position)
+        if own != TEST:
+            outside_test.add(position)
+    return frozenset(in_split or outside_test)
 
 
 def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], description: Description) -> Case:
@@ -424,30 +570,18 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
     """
     if not rows:
         return scan
-
-    def agreed(what: str, values: Mapping[int, str | None], compared: Mapping[int, str]) -> str | None:
-        given = {line: value for line, value in values.items() if value}
-        if len({compared[line] for line in given}) > 1:
-            detail = f"gives one scan different values for {what} in the lines {listed(map(str, given))}"
-            raise _contradiction(table, layout, [row for row in rows if row.line in given], detail)
-        return next(iter(given.values()), None)
-
-    classes = {}
-    for target, column in layout.targets.items():
-        cells = {row.line: columns.class_in(columns.meaning_of(row.cells[column], target, description)) for row in rows}
-        if name := agreed(f'"{target}"', cells, {line: class_name(cell or "") for line, cell in cells.items()}):
-            classes[target] = name
-    patient = split = None
-    if layout.patient is not None:
-        names = {row.line: columns.identifier_in(table, row, layout.patient) for row in rows}
-        names = {line: name for line, name in names.items() if columns.class_in(name)}
-        patient = agreed("the patient", names, {line: caseless(name) for line, name in names.items()})
+    classes = _classes_in(table, layout, rows, description)
+    patient = _patient_in(table, layout, rows)
+    split = None
     if layout.split is not None and layout.targets:
         splits = {row.line: split_in(table, row, layout.split) for row in rows}
-        split = agreed("the split", splits, splits)
-    if split and scan.side is not None and split != scan.side:
+        split = _agreed(table, layout, rows, "the split", splits, str)
+    if split and scan.side not in (None, split):
         detail = f"{table.title} splits differently in line {rows[0].line} than the dataset's other files"
         raise RefusedError(Reason.MALFORMED, detail, "keep one of the two splits")
+    aliases = [row.cells[layout.case] for row in rows]
+    if scan.patient:
+        aliases.append(scan.patient)
     return replace(
         scan,
         classes=classes,
@@ -455,8 +589,46 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         side=split or scan.side,
         lines=tuple(row.line for row in rows),
         table=table.path,
-        aliases=(*(row.cells[layout.case] for row in rows), *filter(None, [scan.patient])),
+        aliases=tuple(aliases),
     )
+
+
+def _classes_in(table: Table, layout: Layout, rows: Sequence[Row], description: Description) -> dict[str, str]:
+    classes = {}
+    for target, column in layout.targets.items():
+        cells = {row.line: columns.class_in(columns.meaning_of(row.cells[column], target, description)) for row in rows}
+        name = _agreed(table, layout, rows, f'"{target}"', cells, class_name)
+        if name:
+            classes[target] = name
+    return classes
+
+
+def _patient_in(table: Table, layout: Layout, rows: Sequence[Row]) -> str | None:
+    if layout.patient is None:
+        return None
+    names = {}
+    for row in rows:
+        name = columns.identifier_in(table, row, layout.patient)
+        # A cell such as "n/a" names no patient, just as it names no class.
+        if columns.class_in(name):
+            names[row.line] = name
+    return _agreed(table, layout, rows, "the patient", names, caseless)
+
+
+def _agreed(
+    table: Table,
+    layout: Layout,
+    rows: Sequence[Row],
+    what: str,
+    values: Mapping[int, str | None],
+    normalise: Callable[[str], str],
+) -> str | None:
+    """Return the one value that the rows of a scan give, or None. `values` has each row's value by its line."""
+    given = {line: value for line, value in values.items() if value}
+    if len(set(map(normalise, given.values()))) > 1:
+        detail = f"gives one scan different values for {what} in the lines {listed(map(str, given))}"
+        raise _contradiction(table, layout, [row for row in rows if row.line in given], detail)
+    return next(iter(given.values()), None)
 
 
 def _contradiction(table: Table, layout: Layout, rows: Sequence[Row], detail: str) -> RefusedError:
@@ -479,7 +651,9 @@ def _contradiction(table: Table, layout: Layout, rows: Sequence[Row], detail: st
 def split_in(table: Table, row: Row, column: int) -> str:
     """Return the split that a cell names, or "" if it is empty."""
     cell = row.cells[column]
-    split = cohort_split(split_within(cell), [cell]) or split_of_cell(cell) if columns.class_in(cell) else ""
+    if not columns.class_in(cell):
+        return ""
+    split = cohort_split(split_within(cell), [cell]) or split_of_cell(cell)
     if split is None:
         detail = f'{table.title} must give the "split" as train, val or test, or leave it empty'
         raise RefusedError(Reason.MALFORMED, detail, f"correct line {row.line}")
