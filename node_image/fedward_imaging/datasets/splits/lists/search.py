@@ -101,15 +101,31 @@ class Source:
 def documents_among(root: Path, files: Iterable[Path]) -> list[Path]:
     """Return the files that may hold a list of cases, without the opt-outs and the files of single cases."""
     alike = defaultdict(list)
-    images = set()
+    image_titles = set()
     for path in files:
         if ending_of(path.name):
-            images.add(title_of(path))
-        elif format_of(path) in (*READABLE_ENDINGS, *OTHER_ENDINGS) and not path.name.startswith(("~$", "sub-")):
+            image_titles.add(title_of(path))
+        elif _may_hold_list(path):
             alike[re.sub(r"\d+", "0", str(path))].append(path)
-    paths = [path for group in alike.values() if len(group) <= _MAX_SIMILAR_PATHS for path in group]
-    paths = [path for path in paths if title_of(path) not in images or not re.search(r"\d", path.name)]
-    return [path for path in paths if not may_be_opt_out_list(relative_path(root, path))]
+    documents = []
+    for group in alike.values():
+        if len(group) > _MAX_SIMILAR_PATHS:
+            continue
+        for path in group:
+            if title_of(path) in image_titles and re.search(r"\d", path.name):
+                # It describes the image of the same name, as case_7.json does beside case_7.png.
+                continue
+            if may_be_opt_out_list(relative_path(root, path)):
+                continue
+            documents.append(path)
+    return documents
+
+
+def _may_hold_list(path: Path) -> bool:
+    if path.name.startswith(("~$", "sub-")):
+        # These are the lock files of Office, and the files of one subject in BIDS.
+        return False
+    return format_of(path) in (*READABLE_ENDINGS, *OTHER_ENDINGS)
 
 
 def find_sources(
@@ -127,33 +143,54 @@ class _Search:
         self._root = folder.root or description.folder
         self._finder = CaseFinder(self._root, folder.cases, files)
         self._column = description.columns.get("split", "")
-        self._labelled = {at for at, case in enumerate(folder.cases) if case.is_labelled}
-        self._case_tables = {*folder.case_tables, *(case.table for case in folder.cases if folder.targets)}
+        self._labelled = {position for position, case in enumerate(folder.cases) if case.is_labelled}
+        self._case_tables: set[Path | None] = set(folder.case_tables)
+        if folder.targets:
+            self._case_tables.update(case.table for case in folder.cases)
 
     def sources(self, paths: Sequence[Path]) -> Iterator[Source]:
         groups = defaultdict(list)
         for path in paths:
-            title = title_of(path)
-            try:
-                listings = read_listings(path, self._name(path), self._column)
-                is_suspect = not listings and wording.mentions_split(title) and wording.is_plain(title)
-            except UnreadableError:
-                listings = []
-                is_suspect = wording.mentions_split(title) or wording.plain_split_of(title) in HELD_OUT
+            listings, is_suspect = self._read(path)
             if is_suspect:
-                absent = {title: wording.split_of(title) or LEFT_OUT}
-                yield Source(path.name, (path,), is_own=self._is_own(path), absent=absent, doubt=Doubt.UNREADABLE)
-            chosen = list(filter(self._is_chosen, listings))
-            if self._is_own(path) and not chosen:  # its doubtful columns count only if it holds nothing else
-                chosen = [each for each in listings if each.is_plain or each.column is None]
-            for listing in filter(self._is_further, chosen or listings):
-                groups[listing.group, listing.has_results].append(listing)
+                yield self._unreadable(path)
+            for listing in self._preferred(path, listings):
+                if self._is_further(listing):
+                    groups[listing.group, listing.has_results].append(listing)
         found = list(map(self._source, groups.values()))
         for source, listings in zip(found, groups.values(), strict=True):
             doubt = self._doubt(source, listings, found)
-            if source.splits or doubt:
-                unplaced = {} if doubt else self._unplaced(source, listings)
-                yield self._without_withheld_labels(replace(source, doubt=doubt, unplaced=unplaced))
+            if doubt:
+                yield self._without_withheld_labels(replace(source, doubt=doubt))
+            elif source.splits:
+                yield self._without_withheld_labels(replace(source, unplaced=self._unplaced(source, listings)))
+
+    def _read(self, path: Path) -> tuple[list[Listing], bool]:
+        """Return a file's listings, and whether it has none although its name promises a split."""
+        title = title_of(path)
+        try:
+            listings = read_listings(path, self._name(path), self._column)
+        except UnreadableError:
+            return [], wording.mentions_split(title) or wording.plain_split_of(title) in HELD_OUT
+        if listings:
+            return listings, False
+        return [], wording.mentions_split(title) and wording.is_plain(title)
+
+    def _unreadable(self, path: Path) -> Source:
+        title = title_of(path)
+        absent = {title: wording.split_of(title) or LEFT_OUT}
+        return Source(path.name, (path,), is_own=self._is_own(path), absent=absent, doubt=Doubt.UNREADABLE)
+
+    def _preferred(self, path: Path, listings: list[Listing]) -> list[Listing]:
+        """Return those of a file's listings that make its others irrelevant, or else all."""
+        chosen = list(filter(self._is_chosen, listings))
+        if chosen:
+            return chosen
+        if not self._is_own(path):
+            return listings
+        # The doubtful columns of a declared file count only if it holds nothing else.
+        certain = [listing for listing in listings if listing.is_plain or listing.column is None]
+        return certain or listings
 
     def _doubt(self, source: Source, listings: Sequence[Listing], found: Sequence[Source]) -> Doubt | None:
         """Decide on one of three outcomes, and return the doubt, if any.
@@ -161,144 +198,334 @@ class _Search:
         A source is followed if it is named as a split, or divides the dataset into training and held-out cases.
         It is ignored if it names no case, and does not look like a split. Any other gets a warning.
         """
-        first = listings[0]
-        words = {split for each in listings for split in each.splits if split}
-        is_named = all(each.is_plain for each in listings)
-        is_declared = source.is_own or is_named_labels(first.path) or first.path.name == WHOLE_TABLE
-        has_both_sides = not words.isdisjoint(HELD_OUT) and bool(TRAINING in words or source.cases_in(NOT_TEST))
-        if not words:
+        if not _stated_splits(listings):
             return Doubt.UNREADABLE
         if not source.splits:
-            is_missed = any(source.is_own or split in HELD_OUT for split in source.absent.values())
-            has_identifiers = 2 * sum(bool(re.search(r"\d", name)) for name in source.absent) > len(source.absent)
-            return Doubt.NO_CASE if is_missed and (is_named or (has_identifiers and len(words) > 1)) else None
-        if self._description.split_from or (source.is_own and is_named):
+            return _doubt_without_cases(source, listings)
+        if self._description.split_from:
+            # The user has chosen this file.
             return None
-        if first.has_results and not (is_declared or first.path in self._case_tables):
+        if source.is_own and _are_plain(listings):
+            return None
+        if self._holds_results(source, listings[0]):
             return Doubt.OTHER_PURPOSE
         if self._labelled <= source.cases_in(*HELD_OUT):
-            is_test_site = (is_declared and is_named) or (has_both_sides and not source.contradicted)
-            return None if is_test_site else Doubt.ALL_CASES
+            return _doubt_without_training(source, listings)
+        if self._is_evident(source, listings, found):
+            return None
+        return Doubt.NOT_PLAIN
+
+    def _holds_results(self, source: Source, listing: Listing) -> bool:
+        if _is_declared(source):
+            return False
+        if listing.path in self._case_tables:
+            # The table of the cases may have a score among its columns.
+            return False
+        return listing.has_results
+
+    def _is_evident(self, source: Source, listings: Sequence[Listing], found: Sequence[Source]) -> bool:
+        """Return whether a source's name or its content shows that it is a split."""
+        is_named = source.is_own or _are_plain(listings)
+        if is_named and not self._is_ambiguous(source, listings):
+            return True
+        if self._divides_dataset(source, listings, found):
+            return True
+        return self._is_among_chosen_folds(source, found)
+
+    def _divides_dataset(self, source: Source, listings: Sequence[Listing], found: Sequence[Source]) -> bool:
+        """Return whether lists divide most cases into training and held-out ones, perhaps with further lists."""
+        if source.column is not None:
+            return False
+        if not _has_both_sides(source, listings):
+            return False
+        covered = set(source.splits)
         # COVID-CT divides each class by itself, in lists such as trainCT_NonCOVID.txt and testCT_NonCOVID.txt.
-        others = (each.splits for each in found if source.splits.keys().isdisjoint(each.splits) and each.is_complete)
-        divides = has_both_sides and source.column is None and self._are_most(set(source.splits).union(*others))
-        is_plain = (is_named or source.is_own) and not self._is_ambiguous(source, listings)
-        return None if is_plain or divides or self._is_among_chosen_folds(source, found) else Doubt.NOT_PLAIN
+        for other in found:
+            if other.is_complete and source.splits.keys().isdisjoint(other.splits):
+                covered.update(other.splits)
+        return self._are_most(covered)
 
     def _is_ambiguous(self, source: Source, listings: Sequence[Listing]) -> bool:
         """Return whether a source may rather call most scans "valid", or give a few counts or codes."""
         if self._are_most(source.splits):
-            return self._are_most(source.cases_in(VALIDATION)) and not source.cases_in(TRAINING, NOT_TEST)
+            if source.cases_in(TRAINING, NOT_TEST):
+                return False
+            return self._are_most(source.cases_in(VALIDATION))
+        if not source.has_only_numbers:
+            return False
         first = listings[0]
-        is_bare_list = len(first.header) == 1 and split_within(title_of(first.path))
-        return source.has_only_numbers and not (is_bare_list or any(map(columns.is_identifier, first.header)))
+        if len(first.header) == 1 and split_within(title_of(first.path)):
+            # A file such as test.txt with one number on each line is a list of cases.
+            return False
+        return not any(map(columns.is_identifier, first.header))
 
     def _is_among_chosen_folds(self, source: Source, found: Sequence[Source]) -> bool:
-        groups = " ".join(each.group for each in found if each.family == source.family)
-        return self._description.fold in set(map(int, re.findall(r"\d+", groups)))
+        numbers: set[int] = set()
+        for other in found:
+            if other.family == source.family:
+                numbers.update(map(int, re.findall(r"\d+", other.group)))
+        return self._description.fold in numbers
 
     def _name(self, path: Path) -> Path:
         """Return the path that names a file's split: lists/test/ids.txt counts as lists/test_ids."""
         name = Path(relative_path(self._root, path)).with_name(title_of(path))
-        may_be_list = wording.is_plain(name.name) or not re.search(r"\d", name.name)
-        if wording.split_of(name.name) or not split_named(name.parent.name) or not may_be_list:
+        if wording.split_of(name.name):
+            # The file's own name takes precedence over its folder's.
             return name
-        has_scans = any(ending_of(each.name) and path.parent in each.parents for each in self._files)
-        return name if has_scans and not is_named_labels(path) else Path(f"{name.parent}_{name.name}")
+        if not split_named(name.parent.name):
+            return name
+        if re.search(r"\d", name.name) and not wording.is_plain(name.name):
+            # A file such as test/case_7.txt describes one case.
+            return name
+        if self._has_scans(path.parent) and not is_named_labels(path):
+            # The folder already gives its scans their split, and its other files may be about anything.
+            return name
+        return Path(f"{name.parent}_{name.name}")
+
+    def _has_scans(self, folder: Path) -> bool:
+        return any(ending_of(path.name) and folder in path.parents for path in self._files)
 
     def _is_own(self, path: Path) -> bool:
-        is_on_top = path.parent in (self._root, self._description.folder)
-        is_named = path.name == DESCRIPTION or path.name.lower().startswith(SPLIT)
-        return bool(self._description.split_from) or (is_on_top and is_named)
+        """Return whether a file is the dataset's split.json or dataset.json, or dataset.json names it."""
+        if self._description.split_from:
+            # Only the files that "splitFrom" names are searched.
+            return True
+        if path.parent not in (self._root, self._description.folder):
+            return False
+        return path.name == DESCRIPTION or path.name.lower().startswith(SPLIT)
 
     def _is_chosen(self, listing: Listing) -> bool:
-        return bool(self._column) and class_name(listing.column or "") == class_name(self._column)
+        """Return whether a listing is the column that dataset.json names in "splitColumn"."""
+        if not self._column:
+            return False
+        return class_name(listing.column or "") == class_name(self._column)
 
     def _is_further(self, listing: Listing) -> bool:
         """Return whether a listing adds to what was read together with the cases."""
-        if self._description.split_from or self._is_chosen(listing) or listing.joins_cohorts:
+        if self._description.split_from or self._is_chosen(listing):
+            return True
+        if listing.joins_cohorts:
+            # It needs a warning, which reading the cases does not give.
             return True
         if listing.path in self._case_tables:
-            return listing.column is not None and not columns.has_role(listing.column, columns.SPLIT)
-        if listing.path == self._description.folder / DESCRIPTION and self._folder.format in LISTED_FORMATS:
-            return not any(listing.header) and not re.search(r"[/\\]", listing.rows[0][0])
+            # The table's name, and a column that is named "split", were read with its cases.
+            if listing.column is None:
+                return False
+            return not columns.has_role(listing.column, columns.SPLIT)
+        is_description = listing.path == self._description.folder / DESCRIPTION
+        if is_description and self._folder.format in LISTED_FORMATS:
+            # Its records and paths are the cases themselves, so only a list of bare names is new.
+            if any(listing.header):
+                return False
+            return not re.search(r"[/\\]", listing.rows[0][0])
         return True
 
     def _source(self, listings: Sequence[Listing]) -> Source:
         """Match the listings of one group with the cases."""
         first = listings[0]
+        named, names, absent = self._match(listings)
+        self._drop_repeated_test_numbers(named)
+        splits = {}
+        contradicted = set()
+        for position, own in named.items():
+            splits[position] = min(own, key=_PRECEDENCE.index)
+            if len(own - {NOT_TEST}) > 1:
+                contradicted.add(position)
+        if self._counts_rows(first, names, absent):
+            splits = {}
+            absent = dict.fromkeys(names, TEST)
+        source = Source(
+            first.group,
+            tuple(dict.fromkeys(listing.path for listing in listings)),
+            splits,
+            first.column,
+            is_own=self._is_own(first.path) or self._is_chosen(first),
+            absent=absent,
+            contradicted=Found(contradicted),
+            joins_cohorts=any(listing.joins_cohorts for listing in listings),
+            has_only_numbers=all(map(SHORT_NUMBER.fullmatch, names)),
+        )
+        return self._with_training(source, listings)
+
+    def _match(self, listings: Sequence[Listing]) -> tuple[dict[int, set[str]], set[str], dict[str, str]]:
+        """Return the splits of each case that is named, all names, and the split of each name that fits no case."""
         named: dict[int, set[str]] = defaultdict(set)
         names: set[str] = set()
         absent: dict[str, str] = {}
         for listing in listings:
             rows = self._finder.match(listing, self._description.columns.get("scan", ""))
             for (name, found), split in zip(rows, listing.splits, strict=False):
-                if name and split is not None:
-                    names.add(name)
-                    for position in found:
-                        named[position].add(split)
-                    if not found and not self._finder.is_image(name):
-                        absent[name] = split
+                if not name or split is None:
+                    continue
+                names.add(name)
+                for position in found:
+                    named[position].add(split)
+                if not found and not self._finder.is_image(name):
+                    absent[name] = split
+        return named, names, absent
+
+    def _drop_repeated_test_numbers(self, named: dict[int, set[str]]) -> None:
+        """Ignore a list of test cases that only fits cases of the training folder, which another list names too.
+
+        TN3K's test scans repeat the numbers of its training folder, and a site may lack them.
+        """
         tested = [position for position, own in named.items() if TEST in own]
-        # TN3K's test scans repeat the numbers of its training folder, and a site may lack them.
-        if all(len(named[at]) > 1 and self._finder.folder_split(at) == TRAINING for at in tested):
-            for position in tested:
-                named[position].remove(TEST)
-        splits = {position: min(own, key=_PRECEDENCE.index) for position, own in named.items()}
-        # Derm7pt's test_indexes.csv counts the rows of another table from 0, so its numbers name no case.
-        counts_all = set(filter(str.isdecimal, names)) == set(map(str, range(len(self._folder.cases))))
-        if "0" in absent and (counts_all or re.search(r"index|indices|idx", first.group.lower())):
-            splits = {}
-            absent = dict.fromkeys(names, TEST)
-        source = Source(
-            first.group,
-            tuple(dict.fromkeys(each.path for each in listings)),
-            splits,
-            first.column,
-            is_own=self._is_own(first.path) or self._is_chosen(first),
-            absent=absent,
-            contradicted=Found(position for position, own in named.items() if len(own - {NOT_TEST}) > 1),
-            joins_cohorts=any(each.joins_cohorts for each in listings),
-            has_only_numbers=all(map(SHORT_NUMBER.fullmatch, names)),
-        )
-        return self._with_training(source, listings)
+        for position in tested:
+            if len(named[position]) == 1:
+                return
+            if self._finder.folder_split(position) != TRAINING:
+                return
+        for position in tested:
+            named[position].remove(TEST)
+
+    def _counts_rows(self, listing: Listing, names: set[str], absent: Mapping[str, str]) -> bool:
+        """Return whether the names count the rows of another table from 0, as in Derm7pt's test_indexes.csv."""
+        if "0" not in absent:
+            return False
+        if re.search(r"index|indices|idx", listing.group.lower()):
+            return True
+        return set(filter(str.isdecimal, names)) == set(map(str, range(len(self._folder.cases))))
 
     def _with_training(self, source: Source, listings: Sequence[Listing]) -> Source:
         """Record who trains: only the cases that a source lists for that, or all that it does not hold out."""
-        first = listings[0]
-        words = {split for each in listings for split in each.splits if split}
-        are_all_held_out = self._labelled <= source.cases_in(*HELD_OUT) and all(map(source.cases_in, HELD_OUT))
-        if are_all_held_out and TRAINING not in words and not (source.is_own or is_named_labels(first.path)):
-            # Of just "dev" and "test", the first trains.
-            source = replace(source, splits={**source.splits, **dict.fromkeys(source.cases_in(VALIDATION), NOT_TEST)})
-        has_training = bool(source.cases_in(TRAINING, NOT_TEST)) or (source.is_own and TRAINING in words)
-        lists_most = self._are_most(source.splits) and not first.has_details
-        is_evident = source.is_own or source.cases_in(*HELD_OUT) or lists_most
-        if has_training and is_evident and (source.column is None or first.path.name == WHOLE_TABLE):
+        if self._trains_on_validation(source, listings):
+            training = dict.fromkeys(source.cases_in(VALIDATION), NOT_TEST)
+            source = replace(source, splits={**source.splits, **training})
+        if self._lists_training(source, listings):
             source = replace(source, is_complete=True)
-        if first.path.name == DESCRIPTION:  # the Decathlon lists all labelled cases under "training"
-            return replace(source, is_own=source.is_own and not (source.splits and words == {TRAINING}))
+        has_only_training = bool(source.splits) and _stated_splits(listings) == {TRAINING}
+        if has_only_training and listings[0].path.name == DESCRIPTION:
+            # The Decathlon lists all labelled cases under "training", which must not overrule a list of test cases.
+            source = replace(source, is_own=False)
         return source
+
+    def _trains_on_validation(self, source: Source, listings: Sequence[Listing]) -> bool:
+        """Return whether a source divides all cases into just "dev" and "test", of which the first trains."""
+        if source.is_own or is_named_labels(listings[0].path):
+            # A declaration is taken at its word.
+            return False
+        if TRAINING in _stated_splits(listings):
+            return False
+        if not all(map(source.cases_in, HELD_OUT)):
+            return False
+        return self._labelled <= source.cases_in(*HELD_OUT)
+
+    def _lists_training(self, source: Source, listings: Sequence[Listing]) -> bool:
+        """Return whether a source lists all training cases, so that a case which it omits must not be trained on."""
+        first = listings[0]
+        if source.column is not None and first.path.name != WHOLE_TABLE:
+            # A case without a row has no split, like one with an empty cell.
+            return False
+        if source.is_own and TRAINING in _stated_splits(listings):
+            return True
+        if not source.cases_in(TRAINING, NOT_TEST):
+            return False
+        if source.is_own or source.cases_in(*HELD_OUT):
+            return True
+        if first.has_details:
+            # A lone train.csv with further columns may describe cases without choosing them.
+            return False
+        return self._are_most(source.splits)
 
     def _are_most(self, positions: Iterable[int]) -> bool:
         return 2 * len(self._labelled.intersection(positions)) > len(self._labelled)
 
     def _unplaced(self, source: Source, listings: Sequence[Listing]) -> dict[str, Found]:
         """Search a source's whole text for further cases, so that no misread list goes unnoticed."""
-        if source.cases_in(TRAINING, NOT_TEST) or source.column is not None or source.paths[0].name == DESCRIPTION:
+        if source.cases_in(TRAINING, NOT_TEST):
+            # It says who trains, so an overlooked name is not among them.
             return {}
-        cells = Counter(cell for each in listings if not each.header[-1] for row in each.rows for cell in row[1:])
-        texts = {cell for cell, count in cells.items() if count == 1}  # a repeated cell is a class
-        for path in source.paths:
-            if format_of(path) in TEXT_ENDINGS:
-                words = re.findall(r"\w[\w.%/\\-]*\w", read_plain_text(path))
-                texts.update(word for word in words if not SHORT_NUMBER.fullmatch(word))
-        found = {text: self._finder.find(text) for text in sorted(texts)}
-        return {text: own for text, own in found.items() if own and source.splits.keys().isdisjoint(own)}
+        if source.column is not None or source.paths[0].name == DESCRIPTION:
+            # A table and dataset.json name cases for other purposes too.
+            return {}
+        unplaced = {}
+        for text in sorted(_possible_names(source, listings)):
+            found = self._finder.find(text)
+            if found and source.splits.keys().isdisjoint(found):
+                unplaced[text] = found
+        return unplaced
 
     def _without_withheld_labels(self, source: Source) -> Source:
         """Leave out a split whose labels are withheld, as in BraTS, so that labelled patients are drawn instead."""
-        withheld = [split for split in HELD_OUT if self._labelled.isdisjoint(source.cases_in(split))]
         if source.is_own:
             return source
-        return replace(source, splits={**source.splits, **dict.fromkeys(source.cases_in(*withheld), LEFT_OUT)})
+        splits = dict(source.splits)
+        for split in HELD_OUT:
+            cases = source.cases_in(split)
+            if self._labelled.isdisjoint(cases):
+                splits.update(dict.fromkeys(cases, LEFT_OUT))
+        return replace(source, splits=splits)
+
+
+def _stated_splits(listings: Iterable[Listing]) -> set[str]:
+    """Return the splits under which the listings have rows, whether or not these name a case."""
+    splits: set[str] = set()
+    for listing in listings:
+        splits.update(filter(None, listing.splits))
+    return splits
+
+
+def _are_plain(listings: Iterable[Listing]) -> bool:
+    return all(listing.is_plain for listing in listings)
+
+
+def _is_declared(source: Source) -> bool:
+    """Return whether a source stands in a file whose purpose is known."""
+    if source.is_own:
+        return True
+    path = source.paths[0]
+    return is_named_labels(path) or path.name == WHOLE_TABLE
+
+
+def _has_both_sides(source: Source, listings: Sequence[Listing]) -> bool:
+    """Return whether a source has rows for training, and rows that it holds out."""
+    stated = _stated_splits(listings)
+    if stated.isdisjoint(HELD_OUT):
+        return False
+    return TRAINING in stated or bool(source.cases_in(NOT_TEST))
+
+
+def _doubt_without_cases(source: Source, listings: Sequence[Listing]) -> Doubt | None:
+    """Return the doubt about a source that names no case, or None if it can be ignored."""
+    if not source.absent:
+        return None
+    holds_out = not set(source.absent.values()).isdisjoint(HELD_OUT)
+    if not holds_out and not source.is_own:
+        # It was to keep nobody from training, so nothing is lost.
+        return None
+    if _are_plain(listings):
+        return Doubt.NO_CASE
+    identifiers = [name for name in source.absent if re.search(r"\d", name)]
+    are_identifiers = 2 * len(identifiers) > len(source.absent)
+    if are_identifiers and len(_stated_splits(listings)) > 1:
+        # Identifiers under several splits look like a split, whatever the file is called.
+        return Doubt.NO_CASE
+    return None
+
+
+def _doubt_without_training(source: Source, listings: Sequence[Listing]) -> Doubt | None:
+    """Return the doubt about a source that holds out every case, or None if the site is plainly meant for tests."""
+    if _is_declared(source) and _are_plain(listings):
+        return None
+    if _has_both_sides(source, listings) and not source.contradicted:
+        # The lists cover a whole study, whose training cases are at other sites.
+        return None
+    return Doubt.ALL_CASES
+
+
+def _possible_names(source: Source, listings: Sequence[Listing]) -> set[str]:
+    """Return the cells and words of a source's files that could be further names of cases."""
+    cells: Counter[str] = Counter()
+    for listing in listings:
+        if listing.header[-1]:
+            # The header says what the further cells are.
+            continue
+        for row in listing.rows:
+            cells.update(row[1:])
+    # A repeated cell is a class.
+    texts = {cell for cell, count in cells.items() if count == 1}
+    for path in source.paths:
+        if format_of(path) in TEXT_ENDINGS:
+            words = re.findall(r"\w[\w.%/\\-]*\w", read_plain_text(path))
+            texts.update(word for word in words if not SHORT_NUMBER.fullmatch(word))
+    return texts
