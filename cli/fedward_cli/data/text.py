@@ -182,7 +182,9 @@ def _statistics(statistics: Statistics) -> Iterator[Fact]:
     for channel in statistics.channels:
         span = f"{channel.lower:.10g} to {channel.upper:.10g}{' HU' if channel.hounsfield else ''}"
         moments = f"mean {channel.mean:.10g} ± {channel.std:.10g}"
-        yield "channel", f"{channel.name}: {span}{' in the labelled regions' if has_labels else ''}, {moments}"
+        if has_labels:
+            span += " in whole scans" if channel.name in statistics.whole_scan_channels else " in the labelled regions"
+        yield "channel", f"{channel.name}: {span}, {moments}"
     if has_labels:
         overlap = ", which overlap" if statistics.overlapping else ""
         yield "labels", f"{len(statistics.labels)} found{overlap}, listed as value, name (number of cases):"

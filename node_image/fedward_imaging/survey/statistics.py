@@ -60,11 +60,15 @@ def summarise(
         return None
     measured = []
     incomplete = []
+    of_whole_scans = []
     for index, name in enumerate(channels):
         holders = [case for case in cases if name not in case.lacks]
         is_rare = _patients(holders) < min_cases
         if not is_rare:
-            measured.append(_channel(name, index, holders, min_cases))
+            channel, is_foreground = _channel(name, index, holders, min_cases)
+            measured.append(channel)
+            if folder.label_values and not is_foreground:
+                of_whole_scans.append(name)
         if is_rare or _patients(case for case in cases if name in case.lacks) >= min_cases:
             incomplete.append(name)
     if not measured:
@@ -101,6 +105,7 @@ def summarise(
         targets=tuple(targets),
         layers=tuple(label.value for label in named) if could_overlap else (),
         image_sizes=judge_image_sizes(measurements, [case.patient for case in cases], min_cases),
+        whole_scan_channels=tuple(of_whole_scans),
     )
 
 
@@ -126,14 +131,18 @@ def _patients(cases: Iterable[MeasuredCase]) -> int:
     return len({case.patient for case in cases})
 
 
-def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> ChannelStatistics:
+def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> tuple[ChannelStatistics, bool]:
+    """Return a channel's intensities, and whether they are those within the labels instead of those of whole scans."""
     calibrated = [case for case in cases if case.measurement.channels[index].scale.fits_ct]
     hounsfield = is_ct(name) and 2 * len(calibrated) > len(cases)
-    if hounsfield and _patients(calibrated) >= min_cases:
-        # One scan without its intercept would widen the window of all sites.
-        cases = calibrated
+    # One scan without its intercept would widen the window of all sites.
+    usable = calibrated if hounsfield else cases
+    labelled = [case for case in usable if case.measurement.channels[index].labelled]
+    is_foreground = _patients(labelled) >= min_cases
+    if _patients(usable) >= min_cases:
+        cases = usable
     channels = [case.measurement.channels[index] for case in cases]
-    if _patients(case for case, each in zip(cases, channels, strict=True) if each.labelled) >= min_cases:
+    if is_foreground:
         parts = [each.labelled for each in channels if each.labelled]
     else:
         parts = [each.whole for each in channels]
@@ -145,7 +154,7 @@ def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: in
     scale = std or mean
     # Among MRI of very different ranges the lower end is far below the deviation, and would be rounded to 0.
     lower_scale = min(scale, lower) if lower > 0 else scale
-    return ChannelStatistics(
+    channel = ChannelStatistics(
         name=name,
         hounsfield=hounsfield,
         mean=_rounded(mean, scale),
@@ -153,6 +162,7 @@ def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: in
         lower=min(_rounded(lower, lower_scale), _rounded(upper, scale)),
         upper=_rounded(upper, scale),
     )
+    return channel, is_foreground
 
 
 def _label(

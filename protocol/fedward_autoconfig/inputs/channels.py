@@ -173,7 +173,7 @@ def _normalization(
         fixed = Normalization(method="window").model_dump()
         return fixed, "Hounsfield units, clipped to a fixed window because ε does not cover intensity statistics"
     if not uncalibrated:
-        return _window(pool, channel), "Hounsfield units at every site, clipped to the foreground's intensity range"
+        return _window_with_reason(pool, channel)
     reason = "the intensities are not calibrated"
     if len(uncalibrated) < len(channel):
         reason = f"not in Hounsfield units at {show_names(uncalibrated)}"
@@ -182,8 +182,25 @@ def _normalization(
     return {"method": "zscore"}, f"{reason}, so each scan is normalised separately"
 
 
+def _window_with_reason(
+    pool: CombinedStatistics, channel: Mapping[str, ChannelStatistics]
+) -> tuple[dict[str, Any], str]:
+    """Return the CT window of the sites that describe their foreground, because whole scans span air and bone."""
+    of_foreground = {site: each for site, each in channel.items() if pool.sites[site].describes_foreground(each)}
+    if not of_foreground:
+        reason = (
+            "Hounsfield units at every site, but no site has minCases patients with the same label, so the window "
+            "covers whole scans; set a narrower one if the structures have little contrast"
+        )
+        return _window(pool, channel), reason
+    reason = "Hounsfield units at every site, clipped to the foreground's intensity range"
+    if unknown := [site for site in channel if site not in of_foreground]:
+        reason += f", which is unknown at {show_names(unknown)}, where too few patients have a label"
+    return _window(pool, of_foreground), reason
+
+
 def _window(pool: CombinedStatistics, channel: Mapping[str, ChannelStatistics]) -> dict[str, Any]:
-    """Return one CT window that covers the intensities within the labels at every site.
+    """Return one CT window that covers the intensities of all sites in `channel`.
 
     It runs from the lowest lower bound to the highest upper bound, because averaged bounds would clip the scans of a
     site that uses a contrast agent.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.growth import trains_new_unet
+from fedward_autoconfig.segmentation.resolution import withheld_labels
 from fedward_autoconfig.segmentation.sides import sided_axes
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
@@ -37,6 +38,8 @@ def choose_mirror(draft: Draft, pool: CombinedStatistics, geometry: Geometry | N
     sided.update(axis for site in pool.sites.values() for axis in site.sided_axes if axis in axes)
     if draft.is_private and len(draft.get("data.regions") or ()) > 1:
         sided = set(axes)  # only the masks could show that two labels are no pair
+    elif len(withheld_labels(draft, pool)) > 1:
+        sided = set(axes)  # under minCases, no site can show that these labels are a pair
 
     mirror = [axis for axis in axes if axis not in sided]
     reason = "no label belongs to one side of the body"
@@ -114,7 +117,9 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
         reason = "most crops lie anywhere, so that the network learns to leave healthy tissue unmarked"
         draft.choose("training.foregroundFraction", 0.33, reason)
     elif geometry.shows_a_part:
-        reason = "a crop shows a part of a scan, and each step should meet a region, however small"
+        reason = "a crop shows a part of a scan, so half of the crops of a scan that has a region are centred on it"
         draft.choose("training.foregroundFraction", 0.5, reason)
     else:
-        draft.choose("training.foregroundFraction", 0.33, "a third of the crops is sure to show a region")
+        draft.choose(
+            "training.foregroundFraction", 0.33, "a third of the crops of a scan that has a region are centred on it"
+        )

@@ -11,6 +11,7 @@ from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import Draft, show_names
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.label_values import matching_labels
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import COARSENINGS, LabelStatistics, Statistics
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.base import LONGEST_SIDE
@@ -60,6 +61,21 @@ def trained_labels(regions: Regions | None, site: Statistics) -> Iterator[LabelS
     return (label for label in site.labels if label.name in wanted)
 
 
+def withheld_labels(draft: Draft, pool: CombinedStatistics) -> list[str]:
+    """Return the trained labels that some patients have, but too few at each site for it to describe them."""
+    if draft.is_private or all(site.min_cases <= 1 for site in draft.site_sizes):
+        return []  # a private job uses nothing that was measured in masks
+    occurring: dict[str, str] = {}
+    described = set()
+    for site in pool.sites.values():
+        for label in trained_labels(draft.get("data.regions"), site):
+            if label.is_described:
+                described.add(label_name(label.name))
+            elif label.drawn and label.cases is None:
+                occurring.setdefault(label_name(label.name), label.name)
+    return [name for spelling, name in occurring.items() if spelling not in described]
+
+
 def ceilings(regions: Regions | None, sites: Iterable[Statistics], grid: Grid) -> dict[str, float]:
     """Return an upper bound on the Dice for each label: that of its true masks after resampling to `grid`.
 
@@ -84,10 +100,14 @@ def state_ceilings(draft: Draft, pool: CombinedStatistics) -> None:
     across = Network.model_validate(draft.get("model.network") or {}).slice_axis(pool.dimensions)
     size = draft.get("training.pictureSize") or draft.get("training.patch")
     grid = Grid(size=size) if resizes else Grid(draft.get("training.spacing"), slice_axis=across)
-    found = ceilings(draft.get("data.regions"), pool.sites.values(), grid)
-    if found and any(grid.coarsening(site) > 1 for site in pool.sites.values()):
+    if not any(grid.coarsening(site) > 1 for site in pool.sites.values()):
+        return
+    field = "training.resize" if resizes else "training.spacing"
+    if found := ceilings(draft.get("data.regions"), pool.sites.values(), grid):
         text = f"the resampled ground truth has a Dice of about {', '.join(_shown(found))} against the original"
-        draft.explain("training.resize" if resizes else "training.spacing", text)
+        draft.explain(field, text)
+    if unknown := withheld_labels(draft, pool):
+        draft.explain(field, f"the detail that this costs {show_names(unknown)} is unknown, as minCases withholds it")
 
 
 def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:

@@ -145,10 +145,10 @@ def _channels(sites: _Sites) -> Iterator[Difference]:
         )
         yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
     for name, found in channels.items():
-        yield from _intensities(name, found)
+        yield from _intensities(name, found, sites)
 
 
-def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[Difference]:
+def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: _Sites) -> Iterator[Difference]:
     # Other channels are scaled scan by scan, so their range does not matter: in MRI it varies by powers of ten.
     calibrated = {site: channel for site, channel in sites.items() if channel.hounsfield}
     if not calibrated:
@@ -157,13 +157,19 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[
         message = f"channel {name} is in Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
         remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
         yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
-    darkest = min(calibrated.values(), key=lambda channel: channel.mean)
-    brightest = max(calibrated.values(), key=lambda channel: channel.mean)
+    # Whole scans are comparable only with each other, as in a study without masks.
+    compared = {site: each for site, each in calibrated.items() if statistics[site].describes_foreground(each)}
+    if not any(each.labels for each in statistics.values()):
+        compared = calibrated
+    if not compared:
+        return
+    darkest = min(compared.values(), key=lambda channel: channel.mean)
+    brightest = max(compared.values(), key=lambda channel: channel.mean)
     if brightest.mean - darkest.mean > max(_CONTRAST, darkest.std + brightest.std):
-        means = {site: f"{channel.mean:.0f} HU" for site, channel in calibrated.items()}
+        means = {site: f"{channel.mean:.0f} HU" for site, channel in compared.items()}
         message = f"the mean foreground intensity of channel {name} is {_by_site(means)}"
         remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
-        yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
+        yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(compared), message, remedy)
 
 
 def _name(label: Mapping[str, LabelStatistics]) -> str:

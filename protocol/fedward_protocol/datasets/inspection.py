@@ -38,7 +38,7 @@ NO_RECORD = "off"
 
 LONGEST_OPT_OUT_MESSAGE = 1000
 
-_LATER_FIELDS = ("targets", "incomplete_channels", "layers", "image_sizes")
+_LATER_FIELDS = ("targets", "incomplete_channels", "layers", "image_sizes", "whole_scan_channels")
 _FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _MAX_UNPACKED_BYTES = 1 << 19
 

@@ -19,7 +19,7 @@ COARSENINGS = (2, 4, 8, 16)
 
 
 class ChannelStatistics(Frozen):
-    """The intensities of one channel within the labelled regions."""
+    """The intensities of one channel within the labelled regions, unless it is among `wholeScanChannels`."""
 
     name: str = Field(max_length=32, description="Name of the channel, as in data.modalities")
     hounsfield: bool = Field(description="Whether the values are Hounsfield units")
@@ -49,6 +49,11 @@ class LabelStatistics(Frozen):
         exclude_if=is_unset,
         description="Mean Dice that its masks keep at 2, 4, 8 and 16 times the spacing of the two finest axes",
     )
+
+    @property
+    def is_described(self) -> bool:
+        """Return whether the statistics show that at least `minCases` patients have the label."""
+        return bool(self.cases or self.thickness or self.kept_dice)
 
 
 class ClassStatistics(Frozen):
@@ -108,6 +113,19 @@ class Statistics(Frozen):
         exclude_if=is_unset,
         description="Whether 2D images without a spacing differ in size, and whether their labels grow with them",
     )
+    whole_scan_channels: tuple[Annotated[str, Field(max_length=32)], ...] = Field(
+        default_factory=tuple,
+        max_length=16,
+        exclude_if=lambda channels: not channels,
+        description="Channels whose intensities are those of whole scans, because too few patients have a label",
+    )
+
+    def describes_foreground(self, channel: ChannelStatistics) -> bool:
+        """Return whether a channel's intensities are known to be those within the labelled regions."""
+        if channel.name in self.whole_scan_channels:
+            return False
+        # A site before version 0.12 does not list such channels, but then describes none of its labels either.
+        return any(label.is_described for label in self.labels)
 
     @property
     def is_in_pixels(self) -> bool:

@@ -1267,7 +1267,8 @@ spec:
                               maxItems: 16
                               items:
                                 type: object
-                                description: The intensities of one channel within the labelled regions.
+                                description: The intensities of one channel within the labelled regions, unless it is among
+                                  `wholeScanChannels`.
                                 required:
                                 - name
                                 - hounsfield
@@ -1414,6 +1415,14 @@ spec:
                               - Mixed
                               - OneView
                               - OneMagnification
+                            wholeScanChannels:
+                              type: array
+                              description: Channels whose intensities are those of whole scans, because too few patients have
+                                a label
+                              maxItems: 16
+                              items:
+                                type: string
+                                maxLength: 32
                     lastStatistics:
                       type: object
                       description: What decides when statistics are renewed
