@@ -101,6 +101,7 @@ def _summarise(folder: Path) -> None:
 
 
 def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: Format) -> None:
+    from fedward_cli.folders.permissions import output_folder
     from fedward_cli.report.comparison import RunComparison
 
     # A path is a folder even with --namespace, so that local runs can be compared with a cluster's.
@@ -110,7 +111,10 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: F
 
         fetch(job, namespace, folder)
     comparison = RunComparison([remote.get(job, Path(job)) for job in jobs])
-    page = str(comparison.write(out)) if out else None
+    page = None
+    if out:
+        with output_folder(out, [remote.get(job, Path(job)) for job in jobs]):
+            page = str(comparison.write(out))
     if output is not Format.TEXT:
         runs = comparison.scores_by_run().items()
         scores = {name: [each.model_dump(by_alias=True) for each in own] for name, own in runs}

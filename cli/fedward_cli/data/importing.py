@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
+from shlex import quote
 
 import typer
 
@@ -15,6 +16,7 @@ from fedward_cli.data.options import wanted_targets
 from fedward_cli.data.pacs_files import read_studies, read_token
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
+from fedward_cli.folders.permissions import is_private, output_folder
 from fedward_cli.jobs.machine import cores
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.annotations.export import find_export
@@ -62,8 +64,33 @@ def run_import(
     If `out` is None, make a dry run, which drafts the rules for DICOM. Return the text to print, and whether the import
     succeeded completely.
     """
-    rules = load_rules(rules_file) if rules_file else None
     state = state or default_state()
+    if out is None or out.exists():
+        return _import(origin, out, rules_file, state, workers, progress, labels, targets, line_width)
+    sources = [origin.path] if origin.path else []
+    with output_folder(out, sources):
+        text, is_complete = _import(origin, out, rules_file, state, workers, progress, labels, targets, line_width)
+    if any(map(is_private, sources)):
+        folder = quote(str(out))
+        text += (
+            f"\n{out} is as private as its source. To let a site's trainers read it, run: "
+            f"sudo chgrp 65532 {folder} && sudo chmod g+rx {folder}"
+        )
+    return text, is_complete
+
+
+def _import(
+    origin: Origin,
+    out: Path | None,
+    rules_file: Path | None,
+    state: Path,
+    workers: int | None,
+    progress: Progress,
+    labels: Path | None,
+    targets: Sequence[str],
+    line_width: int | None,
+) -> tuple[str, bool]:
+    rules = load_rules(rules_file) if rules_file else None
     workers = workers or cores()
     report = ImportReport()
     try:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from fedward_cli.data.copies import check_copies
 from fedward_cli.errors import InputError
+from fedward_cli.folders.permissions import missing_folders, restrict
 from fedward_cli.folders.run import Folder, locked_comparison
 from fedward_cli.installation import install_command
 from fedward_cli.jobs.automatic import configure_job
@@ -89,12 +90,14 @@ def compare(
     say = RecordingView(new_view(), printed).say
     if simulated_sites is None:
         _check_sites(request)
+    created = missing_folders(out)
     with locked_comparison(out):
         if simulated_sites is not None:
             request = with_simulated_sites(request, simulated_sites, out, say)
         has_own_policies = not request.folders().training
         job = _with_test_patients(_job_for_all(request, variants), say)
         folders = job.data_folders().values()
+        restrict(created, folders)
         check_copies(folders)
         jobs = jobs_of_folds(job, folds) if folds else {}
 
