@@ -1,6 +1,7 @@
 # A hospital's images. Build them from the repository's root:
 #   docker build -f node_image/Dockerfile --target gateway .
 #   docker build -f node_image/Dockerfile --target trainer .
+# Releases up to 0.11 start `python3.11` in this image, so a later base needs a link of that name.
 ARG BASE_IMAGE=python:3.11-slim
 # The trainer's PyTorch: "lock", or "index" with TORCH_BUILD and TORCH_INDEX.
 ARG TORCH_FROM=lock
@@ -30,7 +31,7 @@ RUN pip install --no-cache-dir --require-hashes -r /requirements.txt
 COPY --from=wheel /wheels /wheels
 RUN pip install --no-cache-dir --no-deps /wheels/*.whl
 USER 65532:65532
-ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_node.gateway"]
+ENTRYPOINT ["tini", "--", "python3", "-m", "fedward_node.gateway"]
 
 # Trainers have no network, so their images contain the pretrained weights.
 FROM base AS downloader
@@ -41,11 +42,11 @@ COPY node_image/fedward_imaging/training/pretrained.py /src/fedward_imaging/trai
 
 FROM downloader AS weights-from-hub
 ARG HF_ENDPOINT=https://huggingface.co
-RUN HF_HUB_DISABLE_XET=1 PYTHONPATH=/src python3.11 -m fedward_imaging.training.pretrained /pretrained
+RUN HF_HUB_DISABLE_XET=1 PYTHONPATH=/src python3 -m fedward_imaging.training.pretrained /pretrained
 
 FROM downloader AS weights-from-folder
 COPY --from=weights / /given
-RUN FEDWARD_PRETRAINED=/given PYTHONPATH=/src python3.11 -m fedward_imaging.training.pretrained /pretrained
+RUN FEDWARD_PRETRAINED=/given PYTHONPATH=/src python3 -m fedward_imaging.training.pretrained /pretrained
 
 FROM weights-from-${WEIGHTS_FROM} AS pretrained
 
@@ -59,7 +60,7 @@ RUN awk '/^[a-z]/ {skip = /^(torch==|torchvision==|triton==|nvidia-|cuda-)/} !sk
     && pip install --no-cache-dir --no-deps --require-hashes -r /others.txt \
     && pip install --no-cache-dir --index-url "$TORCH_INDEX" $(grep -oE '^torch(vision)?==[0-9.]+' /requirements.txt) \
     && pip uninstall --yes triton \
-    && build=$(python3.11 -c 'from torch.version import cuda; print("cuda" + cuda.split(".")[0] if cuda else "cpu")') \
+    && build=$(python3 -c 'from torch.version import cuda; print("cuda" + cuda.split(".")[0] if cuda else "cpu")') \
     && if [ "$build" != "$TORCH_BUILD" ]; then echo "TORCH_INDEX has torch for $build, not $TORCH_BUILD" >&2; exit 1; fi
 
 FROM base AS torch-from-lock
@@ -85,4 +86,4 @@ ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64 PATH=$PATH:/usr/local/nvidia/bin
 # Without Triton, torch.compile has to leave a model as it is.
 ENV TORCHDYNAMO_DISABLE=1 nnUNet_compile=false
 USER 65532:65532
-ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_node.trainer"]
+ENTRYPOINT ["tini", "--", "python3", "-m", "fedward_node.trainer"]

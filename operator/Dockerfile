@@ -1,4 +1,5 @@
 # The operator. Build it from the repository's root: docker build -f operator/Dockerfile .
+# Releases up to 0.11 start `python3.11` in this image, so a later base needs a link of that name.
 ARG BASE_IMAGE=python:3.11-slim
 
 FROM ${BASE_IMAGE} AS wheel
@@ -22,4 +23,4 @@ COPY --from=wheel /wheels /wheels
 RUN pip install --no-cache-dir --no-deps /wheels/*.whl
 ENV HOME=/tmp USER=fedward PYTHONDONTWRITEBYTECODE=1 PYTHONSAFEPATH=1 PYTHONUNBUFFERED=1
 USER 65532:65532
-ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_operator"]
+ENTRYPOINT ["tini", "--", "python3", "-m", "fedward_operator"]

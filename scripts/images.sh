@@ -169,7 +169,7 @@ start_image() {
   [ "$1" != ingress-proxy ] || option=-v
   run "$image" "${program[@]}" $option || return
   # The trainer's own program imports no torch.
-  [[ $1 != trainer* ]] || run "$image" python3.11 -c 'import fedward_node.trainer.programs.segmentation'
+  [[ $1 != trainer* ]] || run "$image" python3 -c 'import fedward_node.trainer.programs.segmentation'
 }
 
 mkdir -p "$cache"

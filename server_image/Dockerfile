@@ -2,6 +2,7 @@
 #   docker build -f server_image/Dockerfile --target aggregator .
 #   docker build -f server_image/Dockerfile --target tracker .
 #   docker build -f server_image/Dockerfile --target ingress-proxy .
+# Releases up to 0.11 start `python3.11` in this image, so a later base needs a link of that name.
 ARG BASE_IMAGE=python:3.11-slim
 
 FROM ${BASE_IMAGE} AS wheel
@@ -32,7 +33,7 @@ RUN pip install --no-cache-dir --require-hashes -r /requirements.txt
 COPY --from=wheel /wheels /wheels
 RUN pip install --no-cache-dir --no-deps /wheels/*.whl
 USER 65532:65532
-ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_cli.tracking"]
+ENTRYPOINT ["tini", "--", "python3", "-m", "fedward_cli.tracking"]
 
 # The hub's TLS passthrough. The chart mounts its configuration.
 FROM base AS ingress-proxy
@@ -48,4 +49,4 @@ RUN pip install --no-cache-dir --require-hashes -r /requirements.txt
 COPY --from=wheel /wheels /wheels
 RUN pip install --no-cache-dir --no-deps /wheels/*.whl
 USER 65532:65532
-ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_server"]
+ENTRYPOINT ["tini", "--", "python3", "-m", "fedward_server"]

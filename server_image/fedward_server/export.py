@@ -1,6 +1,6 @@
 """Export an ended job as a tar stream: its plan, its history and its best model, but no site's update.
 
-Runs in a pod that mounts the job's volume read-only, as `python3.11 -m fedward_server.export`.
+Runs in a pod that mounts the job's volume read-only, as `python3 -m fedward_server.export`.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ def attempted(federation, pausing):
         "another hospital's gateway": f"{service_address(hospital, 'south', 'fedward-gateway')}:8443",
         "names": "fedward-gateway.north.svc:8443",
     }
-    command = ["exec", "-i", "-n", "north", trainer["metadata"]["name"], "--", "python3.11", "-"]
+    command = ["exec", "-i", "-n", "north", trainer["metadata"]["name"], "--", "python3", "-"]
     script = (Path(__file__).parent / "malicious_trainer.py").read_text()
     found = json.loads(hospital.command("kubectl", *command, "north", *places.values(), given=script))
     pause.unlink()
@@ -109,7 +109,7 @@ def test_another_policy_stops_the_trainer_and_opens_it_only_once_it_is_accepted(
 
     def reaches_metrics():
         (name,) = wait_until("a trainer runs", trainers)
-        return "True" in hospital.kubectl("exec", "-n", "north", name, "--", "python3.11", "-c", CONNECT, gateway)
+        return "True" in hospital.kubectl("exec", "-n", "north", name, "--", "python3", "-c", CONNECT, gateway)
 
     def references():
         return re.findall(r"metrics@\w+", hospital.kubectl("get", "spol", "-n", "north", "-o", "json"))

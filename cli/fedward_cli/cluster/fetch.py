@@ -43,7 +43,7 @@ from fedward_server.export import END, HISTORY, MODEL, PLAN
 Pipe = Callable[[Sequence[str]], AbstractContextManager[IO[bytes]]]
 """Runs kubectl and gives its standard output."""
 
-_PROGRAM = ("python3.11", "-m", "fedward_server.export")
+_PROGRAM = ("python3", "-m", "fedward_server.export")
 _TRIES = 3
 _LENGTH_BYTES = 4
 _OWN_LABELS = ("fedward.io/", "batch.kubernetes.io/", "job-name", "controller-uid")

@@ -166,4 +166,4 @@ def python_in_gateway(namespace: str | None, *arguments: str, run: Kubectl = kub
     if pod is None:
         where = f"the namespace {namespace}" if namespace else "kubectl's default namespace"
         raise ClusterError(f"no gateway runs in {where}; name the site's namespace with -n")
-    return ["exec", pod, *within(namespace), "-c", "gateway", "--", "python3.11", *arguments]
+    return ["exec", pod, *within(namespace), "-c", "gateway", "--", "python3", *arguments]

@@ -12,7 +12,7 @@ from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, kubectl, p
 from fedward_cli.errors import InputError
 from fedward_protocol.kept_models import RECEIPT, Listing, Receipt, list_models
 
-_PROGRAM = ("python3.11", "-m", "fedward_node.gateway.models", "/state/models")
+_PROGRAM = ("python3", "-m", "fedward_node.gateway.models", "/state/models")
 _TRIES = 3
 
 

@@ -180,7 +180,7 @@ def _first_model(spec: FederatedJobSpec, settings: HubSettings) -> tuple[list[Ma
         ["--plan", "/plan/plan.json", "--source", f"/source/{path}".replace("$", "$$"), "--out", "/weights/model"],
         mounts=[_PLAN, mount("source", read=True), mount("weights")],
     )
-    copy["command"] = ["python3.11", "-m", "fedward_server.models"]
+    copy["command"] = ["python3", "-m", "fedward_server.models"]
     initialise["args"] += ["--weights", "/weights/model"]
     initialise["volumeMounts"].append(mount("weights", read=True))
     source_volume = {"name": "source", "persistentVolumeClaim": {"claimName": claim_name, "readOnly": True}}

@@ -434,12 +434,12 @@ def _inspection_containers(dataset: Dataset, min_cases: int, settings: SiteSetti
     container["env"].append({"name": PARTS_VARIABLE, "value": "/report"})
     container["volumeMounts"].append(mount("report"))
     lock = "/report/lock"
-    container["command"] = ["tini", "--", "python3.11", "-c", _INSPECT_WITH_LOCK, lock]
+    container["command"] = ["tini", "--", "python3", "-c", _INSPECT_WITH_LOCK, lock]
     containers = [container]
     for number in range(1, REPORT_PARTS):
         paths = [lock, f"/report/{number}", "/dev/termination-log"]
         copier = restricted_container(f"report-{number}", settings.trainer_image, paths, [mount("report", read=True)])
-        copier["command"] = ["python3.11", "-S", "-c", _COPY_PART]
+        copier["command"] = ["python3", "-S", "-c", _COPY_PART]
         copier["terminationMessagePolicy"] = "File"
         # With the chart's defaults, the pod would reserve the inspection's resources three times.
         copier["resources"] = {"requests": dict(_COPIER_RESOURCES), "limits": dict(_COPIER_RESOURCES)}

@@ -94,7 +94,7 @@ def test_an_earlier_operator_can_read_the_report(tmp_path):
 def start(container, folder):
     """Run a container's command on this machine, with `folder` as its volume and a stand-in for the image's trainer."""
     words = [*container["command"], *container["args"]]
-    words = words[words.index("python3.11") + 1 :]
+    words = words[words.index("python3") + 1 :]
     for path, local in (("/report", folder), ("/dev/termination-log", folder / container["name"])):
         words = [word.replace(path, str(local)) for word in words]
     (folder / container["name"]).touch()
