@@ -30,7 +30,7 @@ from fedward_imaging.gpu_check import describe_cards, examine, usable_memory
 print(json.dumps(examine() | {"sizes": usable_memory(), "cards": describe_cards()}))
 """
 _CUDA_12 = (
-    "pip install --force-reinstall 'torch>=2.10,<2.14' torchvision --index-url https://download.pytorch.org/whl/cu126"
+    "pip install --force-reinstall 'torch>=2.10,<2.16' torchvision --index-url https://download.pytorch.org/whl/cu126"
 )
 _CONTEXT_NBYTES = 2**29
 """The GPU memory that is reserved for the CUDA context of each process."""
