@@ -78,6 +78,7 @@ class Task:
         self.tests: bool = fields.get("tests", False)
         self.scores_sample: bool = fields.get("scores_sample", False)
         self.was_absent: bool = fields.get("was_absent", False)
+        self._joins_late: bool = self.was_absent and not fields.get("contributed_round")
         self._scores_file: str | None = fields.get("scores")
         self._has_test_metrics = is_external(self._job)  # none of its cases has trained or selected the model
         self.epochs: int = fields["epochs"]

@@ -103,6 +103,15 @@ def with_rounded_statistics(tensors: Tensors) -> Tensors:
     return tensors | new
 
 
+def coarse_statistics(mean: _Floats, squares: _Floats) -> tuple[_Floats, _Floats]:
+    """Return the means and mean squares of all features, rounded as those that a final model keeps."""
+    rounded, variances = _rounded(mean, np.maximum(squares - np.square(mean), _MIN_VARIANCE))
+    rounded_squares = np.square(rounded) + variances
+    # `describes_scans` expects a mean square of 1, which rounding has changed a little.
+    scale = _mean(rounded_squares)
+    return rounded / math.sqrt(scale), rounded_squares / scale
+
+
 def _rounded(mean: _Floats, variances: _Floats) -> tuple[_Floats, _Floats]:
     coarse = _nearest_power_of_two(variances)
     step = _STEP * np.sqrt(coarse)

@@ -211,13 +211,12 @@ def release_message(release: events.Release | None) -> pb.Release | None:
     return None if release is None else pb.Release(**release.model_dump())
 
 
-def _contributed_round(state: JobState, site: str) -> int | None:
-    """Return the last aggregated round that included an update of the site, or 0; None without `model.local`.
+def _contributed_round(state: JobState, site: str) -> int:
+    """Return the last aggregated round that included an update of the site, or 0.
 
     The site needs this to tell whether it has lost the layers that it keeps to itself, or has not trained them yet.
+    A linear head also needs it, because a site adds its feature statistics in its first round.
     """
-    if not state.plan.model.local:
-        return None
     part = state.sites[site].part
     return part.update.round if part else 0
 

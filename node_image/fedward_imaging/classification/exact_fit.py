@@ -21,6 +21,7 @@ from fedward_imaging.classification import head
 from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
 from fedward_protocol.classifier import SOLVER_MEMORY, rounds_per_penalty
+from fedward_protocol.linear_head import coarse_statistics
 
 _ANCHOR = "solver.anchor"
 """The tensor with the head's coefficients after the last L-BFGS step that was accepted."""
@@ -55,6 +56,15 @@ def penalty_in(round_number: int, rounds: int, penalties: Sequence[float]) -> fl
     """
     stage = (round_number - 1) // rounds_per_penalty(rounds, penalties)
     return penalties[min(stage, len(penalties) - 1)]
+
+
+def can_change_statistics(round_number: int, rounds: int, penalties: Sequence[float]) -> bool:
+    """Return whether enough rounds remain for the head to adapt to other feature statistics.
+
+    They change every logit, and the solver needs about half of a penalty's rounds to recover from that.
+    """
+    remaining = rounds - round_number + 1
+    return 2 * remaining >= rounds_per_penalty(rounds, penalties)
 
 
 class ExactFit:
@@ -96,6 +106,14 @@ class ExactFit:
         # A mean over all cases would show how many have no class: the first loss of each other one is known.
         return loss / max(1, int((self._classes != UNKNOWN).any(axis=1).sum()))
 
+    def add_late_statistics(self, tensors: Tensors) -> None:
+        """Add the feature statistics of a site that missed round 1, after `take_round` of its first round.
+
+        The other sites submit the pooled statistics unchanged, so the average then describes this site too. The values
+        are rounded, because they are the only change, which secure aggregation therefore cannot hide.
+        """
+        tensors[MEAN][...], tensors[SQUARES][...] = coarse_statistics(self._moment(1), self._moment(2))
+
     def _start(self, tensors: Tensors) -> None:
         """Write the mean and the mean square of the site's features into `tensors`, and clear the L-BFGS history.
 
@@ -103,9 +121,13 @@ class ExactFit:
         """
         for name in (_STEPS, _CHANGES):
             tensors[name][...] = 0
-        for name, power in ((MEAN, 1), (SQUARES, 2)):
-            powers = (head.equal_length(self._features[rows]) ** power for rows in self._blocks())
-            tensors[name][...] = sum(each.sum(axis=0, dtype=np.float64) for each in powers) / len(self._features)
+        tensors[MEAN][...] = self._moment(1)
+        tensors[SQUARES][...] = self._moment(2)
+
+    def _moment(self, power: int) -> Floats:
+        """Return the mean of a power of each feature, over the site's cases."""
+        powers = (head.equal_length(self._features[rows]) ** power for rows in self._blocks())
+        return np.asarray(sum(each.sum(axis=0, dtype=np.float64) for each in powers) / len(self._features))
 
     def _blocks(self) -> Iterator[slice]:
         """Yield slices that divide the cases into blocks, so that memory use does not grow with their number."""

@@ -1636,7 +1636,7 @@ class Train(_message.Message):
     evaluate: _builtins.bool
     """evaluate `model` before training, and send the metrics with the update"""
     contributed_round: _builtins.int
-    """Only with model.local: the last aggregated round with an update of this site, or 0."""
+    """The last aggregated round with an update of this site, or 0. Before 0.12, only with model.local."""
     best_round: _builtins.int
     """only with model.local: of the best model so far, whose local tensors the site keeps"""
     lacks_site: _builtins.bool
@@ -1695,7 +1695,7 @@ class Evaluate(_message.Message):
     SAMPLE_FIELD_NUMBER: _builtins.int
     LACKS_SITE_FIELD_NUMBER: _builtins.int
     contributed_round: _builtins.int
-    """as in Train"""
+    """as in Train, but only with model.local"""
     test: _builtins.bool
     """on the test cases; `model` is the final model"""
     sample: _builtins.bool

@@ -6,9 +6,11 @@ from sklearn.linear_model import LogisticRegression
 from sklearn.preprocessing import StandardScaler, normalize
 from tests.unit.imaging.classification.factories import averaged_round
 
-from fedward_imaging.classification.exact_fit import ExactFit, first_tensors, penalty_in
-from fedward_imaging.classification.head import logits_of
+from fedward_imaging.classification.exact_fit import ExactFit, can_change_statistics, first_tensors, penalty_in
+from fedward_imaging.classification.head import MEAN, SQUARES, logits_of
+from fedward_imaging.classification.head_check import distances
 from fedward_imaging.classification.logistic import UNKNOWN, log_probabilities
+from fedward_protocol.linear_head import describes_scans, with_rounded_statistics
 
 FEATURES = 48
 SIZES = (150, 40, 7)
@@ -83,3 +85,55 @@ def test_the_fit_recovers_from_rounds_without_the_largest_site():
     (found,) = log_probabilities(logits_of(features, federate(sites, [1], absent={5, 6, 23, 42})[0.03]), [1])
 
     assert np.abs(np.exp(found) - pooled_probabilities(features, truth[:, 0], 0.03)).max() < 0.02
+
+
+def with_late_site(sites, first_round):
+    """Return the final model of a job in which the second site takes part from a later round on."""
+    fits = [ExactFit(features, classes, [1]) for features, classes in sites]
+    tensors = first_tensors(FEATURES, 1)
+    for number in range(1, ROUNDS + 1):
+
+        def take_round(fit, own, number=number):
+            fit.take_round(own, number, penalty_in(number, ROUNDS, PENALTIES))
+            if fit is fits[1] and number == first_round and can_change_statistics(number, ROUNDS, PENALTIES):
+                fit.add_late_statistics(own)
+
+        weights = [SIZES[0], SIZES[1] * (number >= first_round), SIZES[2]]
+        tensors = averaged_round(tensors, fits, weights, take_round)
+    return with_rounded_statistics(tensors)
+
+
+@pytest.mark.parametrize("first_round", [2, 3, 25, 51])
+def test_a_site_that_joins_late_is_fitted_and_its_scans_are_familiar(first_round):
+    offsets = np.random.default_rng(1).normal(0, 8, (3, FEATURES)).astype(np.float32)
+    common, own, foreign = offsets[0], offsets[1], 3 * offsets[2:]
+    sites = [(features + common, classes) for features, classes in unlike_sites(2)]
+    sites[1] = (sites[1][0] + own, sites[1][1])
+    features, truth = pooled(sites)
+
+    model = with_late_site(sites, first_round)
+
+    (found,) = log_probabilities(logits_of(features, model), [1])
+    assert np.abs(np.exp(found) - pooled_probabilities(features, truth[:, 0], 0.03)).mean() < 0.01
+    assert describes_scans(model)
+    assert np.median(distances(sites[1][0], with_late_site(sites, ROUNDS + 1))) > 2
+    assert np.median(distances(sites[1][0], model)) < 2 < distances(foreign, model)[0]
+
+
+def test_a_site_that_joins_in_the_last_rounds_leaves_the_statistics_alone():
+    sites = unlike_sites(2)
+
+    late, never = with_late_site(sites, ROUNDS - 2), with_late_site(sites, ROUNDS + 1)
+
+    assert np.allclose(late[SQUARES], never[SQUARES])
+
+
+def test_one_patient_changes_few_of_the_means_that_a_late_site_sends():
+    features = np.random.default_rng(0).normal(0.5, 1, (200, FEATURES)).astype(np.float32)
+    sent = []
+    for used in (features, features[1:]):
+        tensors = first_tensors(FEATURES, 1)
+        ExactFit(used, np.zeros((len(used), 1), int), [1]).add_late_statistics(tensors)
+        sent.append(tensors[MEAN] / np.abs(tensors[MEAN]).max(initial=1e-9))
+
+    assert np.count_nonzero(~np.isclose(*sent)) <= 2
