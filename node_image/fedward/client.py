@@ -5,6 +5,7 @@ It exchanges lines of JSON over a Unix socket with the trainer agent, the Fedwar
 
 from __future__ import annotations
 
+import glob
 import json
 import os
 import select
@@ -17,7 +18,7 @@ from typing import Any
 
 from fedward import standalone_settings, working_folder
 from fedward.cases import Case
-from fedward.exchange import DivergedError
+from fedward.exchange import DivergedError, tensor_settings
 from fedward.initial import find_unexchanged, load_initial
 from fedward.job_file import VARIABLE, Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, copy_buffers, tied_parameters
@@ -25,6 +26,7 @@ from fedward.splits import Split, T, by_part, has_test, identifiers, is_external
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
 from fedward.tensor_roles import write_roles
+from fedward_protocol.normalisation import fedbn_header, missed_batch_norms
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, digest_tensors, write_tensors
 from fedward_protocol.tied_tensors import header_with_aliases
@@ -78,7 +80,8 @@ def _first_model(model: Model, current: Job) -> tuple[Arrays, list[str]]:
     left_out = load_initial(model, current.weights, current.plan) if current.weights else []
     first = arrays_of(model)
     check_first(first, current.plan["model"]["local"], current.plan["model"].get("trainable", ()))
-    check_tied(model, current.plan["model"]["local"])
+    added = map(glob.escape, missed_batch_norms(first, tensor_settings(current)))
+    check_tied(model, [*current.plan["model"]["local"], *added])
     return first, left_out
 
 
@@ -94,14 +97,15 @@ def _warn_of_unexchanged(model: Model, current: Job) -> UnexchangedTensors:
 
 
 def _first_header(model: Model, first: Arrays, current: Job, unexchanged: UnexchangedTensors) -> dict[str, str]:
-    """Return the safetensors metadata of the first model, which list its tied and its unexchanged tensors."""
+    """Return the safetensors metadata of the first model, which name its tied, unexchanged and local tensors."""
     if current.weights is not None and not current.plan["rounds"]["count"]:
         # A model of an earlier job keeps its SHA-256 in a job that only evaluates it.
         if digest_tensors(first) == current.plan["model"].get("initial"):
             return {}
         with suppress(RefusedError):
             unexchanged = UnexchangedTensors.read(Layout.read(current.weights))
-    return header_with_aliases(tied_parameters(model)) | unexchanged.header()
+    header = header_with_aliases(tied_parameters(model)) | unexchanged.header()
+    return header | fedbn_header(missed_batch_norms(first, tensor_settings(current)))
 
 
 class Federation:

@@ -9,6 +9,7 @@ import re
 import warnings
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -32,9 +33,11 @@ from fedward.submissions import REPEATED_REMEDY, Submissions
 from fedward_protocol.advice import Advice
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.files import FileDigest, digest_file, refusing_when_full
+from fedward_protocol.normalisation import local_tensors, with_valid_variances
 from fedward_protocol.plan import Encoding
+from fedward_protocol.plan import Model as ModelSettings
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import TensorFile, Values, read_tensors, write_tensors
+from fedward_protocol.tensors import Layout, TensorFile, Values, read_tensors, write_tensors
 from fedward_protocol.text import listed
 
 UNCHANGED = "unchanged-"
@@ -73,6 +76,12 @@ def overwritten_warning(names: Iterable[str]) -> Advice:
         "global model's",
         "keep a site's own values outside the model, or in a buffer with persistent=False",
     )
+
+
+def tensor_settings(current: Job) -> ModelSettings:
+    """Return the job's `model.local` and `model.trainable`."""
+    model = current.plan["model"]
+    return ModelSettings(local=model["local"], trainable=model.get("trainable"))
 
 
 class DivergedError(RefusedError):
@@ -115,12 +124,15 @@ class Exchange:
 
     def load(self, model: Model) -> None:
         """Copy the received weights and the site's own tensors into the model."""
-        weights = TensorFile(self._model).tensors()
+        weights = self._received()
         if any(map(self._stays_local, weights)):
             weights |= self._read_local()
         load_into(model, weights)
         self._is_loaded = True
         self._may_have_own_weights = False
+
+    def _received(self) -> Arrays:
+        return with_valid_variances(TensorFile(self._model).tensors())
 
     def loaded_digest(self) -> str:
         """Return a text that is equal for two tasks only if `load` gives them the same weights."""
@@ -171,7 +183,7 @@ class Exchange:
     def _has_received_weights(self, model: Model) -> bool:
         if not arrays_of(model):
             return True
-        received = TensorFile(self._model).tensors()
+        received = self._received()
         own = arrays_since(model, received)
         check_shapes(own, received)
         # The only site of a job gets its own weights back, but for rounding.
@@ -179,7 +191,7 @@ class Exchange:
 
     def intact_frozen(self, model: Model) -> Arrays:
         """Return the received tensors outside `model.trainable` that still have their values in the model."""
-        received = TensorFile(self._model).tensors()
+        received = self._received()
         frozen = {name: values for name, values in received.items() if not self._may_change(name)}
         own = arrays_since(part_of(model, frozen), frozen)
         return {name: frozen[name] for name, values in own.items() if np.array_equal(values, frozen[name])}
@@ -206,7 +218,7 @@ class Exchange:
         The trained values of the tensors in `model.local` are saved at the site. The output has their received values.
         """
         before = TensorFile(self._model)
-        received = before.tensors()
+        received = self._received()
         trained = arrays_since(model, received)
         check_shapes(trained, received)
         for name, loaded in tied_names(model, received).items():
@@ -278,7 +290,11 @@ class Exchange:
         return self._stays_local(name) or any(fnmatchcase(name, pattern) for pattern in trainable)
 
     def _stays_local(self, name: str) -> bool:
-        return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])
+        return name in self._local_names
+
+    @cached_property
+    def _local_names(self) -> frozenset[str]:
+        return local_tensors(Layout.read(self._model), tensor_settings(self._job))
 
     def _delete_old_local(self) -> None:
         """Delete the saved `model.local` tensors of earlier rounds, except the latest and those of the best model."""

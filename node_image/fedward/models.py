@@ -10,8 +10,8 @@ from typing import Any, TypeAlias, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_protocol.normalisation import BATCH_NORMS, is_statistic, is_variance
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import STATISTICS
 
 Model: TypeAlias = Any
 """A torch.nn.Module, or a mapping from names to tensors or numpy arrays."""
@@ -122,7 +122,7 @@ def copy_buffers(model: Model) -> Arrays:
     module = unwrapped(model)
     if not hasattr(module, "named_buffers"):
         return {}
-    names = {name for name, _ in module.named_buffers() if not name.endswith(STATISTICS)}
+    names = {name for name, _ in module.named_buffers() if not is_statistic(name)}
     return {name: _as_array(tensor).copy() for name, tensor in _tensors(model).items() if name in names}
 
 
@@ -195,6 +195,8 @@ def check_first(model: Arrays, local: Sequence[str], trainable: Sequence[str] = 
             raise RefusedError(Reason.TRAINING_FAILED, detail)
     for field, patterns in (("local", local), ("trainable", trainable)):
         for pattern in patterns:
+            if field == "local" and pattern == BATCH_NORMS and any(map(is_variance, model)):
+                continue  # it stands for these layers under any name
             if not any(fnmatchcase(name, pattern) for name in model):
                 detail = f"model.{field}: {pattern} matches no tensor; the model has {', '.join(list(model)[:5])}, ..."
                 raise RefusedError(Reason.TRAINING_FAILED, detail)

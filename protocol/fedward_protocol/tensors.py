@@ -27,7 +27,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from fedward_protocol.files import FileDigest, refusing_when_full, replacing
 from fedward_protocol.plan import Encoding
-from fedward_protocol.profiles import COVARIANCE_PROFILE_LENGTH, PROFILES, SCAN_PROFILE, SCAN_PROFILE_LENGTH
+from fedward_protocol.profiles import COVARIANCE_PROFILE_LENGTH, SCAN_PROFILE, SCAN_PROFILE_LENGTH
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -41,11 +41,6 @@ LARGEST_COMPONENT_VOTES = "largest_component_votes"
 """The tensor in which sites vote, for each region, on keeping only the largest connected component of predictions."""
 LEAST_MAJORITY = 1e-3
 """The sites' mean vote counts as a majority above this value. It is not 0, because a tie leaves rounding errors."""
-STATISTICS = (".running_mean", ".running_var", LARGEST_COMPONENT_VOTES, *PROFILES)
-"""The name endings of tensors that hold statistics instead of weights, such as the buffers of batch normalisation.
-
-The server only averages them, because a step of its optimiser could make a variance negative.
-"""
 
 Values = NDArray[np.float32]
 Dtype = Literal["F32", "F16"]

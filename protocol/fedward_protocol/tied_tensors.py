@@ -13,8 +13,9 @@ from collections.abc import Mapping
 from pydantic import TypeAdapter, ValidationError
 
 from fedward_protocol.encodings.updates import unshared_tensors
+from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Model
-from fedward_protocol.tensors import STATISTICS, Layout
+from fedward_protocol.tensors import Layout
 
 _KEY = "fedward.tied"
 _ALIASES = TypeAdapter(dict[str, str])
@@ -58,4 +59,4 @@ def count_parameters(model: Layout) -> int:
     if not aliases:
         # Files of version 0.9 and earlier list none.
         aliases = set(filter(_ALIAS_IN_DYNUNET.search, model.offsets))
-    return sum(spec.size for spec in model.specs if spec.name not in aliases and not spec.name.endswith(STATISTICS))
+    return sum(spec.size for spec in model.specs if spec.name not in aliases and not is_statistic(spec.name))

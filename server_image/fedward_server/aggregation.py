@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 
 from fedward_protocol.encodings.updates import Without, open_update, unshared_tensors
 from fedward_protocol.files import FileDigest
+from fedward_protocol.normalisation import add_step, is_statistic, norm_of, weight_names
 from fedward_protocol.plan import (
     Aggregation,
     FedAdam,
@@ -31,13 +32,13 @@ from fedward_protocol.plan import (
     Plan,
     TrimmedMean,
 )
-from fedward_protocol.profiles import SCAN_PROFILE
+from fedward_protocol.profiles import PROFILES, SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, TensorFile, Values, blocks, writing
+from fedward_protocol.tensors import BlockSource, Layout, TensorFile, Values, blocks, writing
 from fedward_server.clipping import mark_clipped
 from fedward_server.events import Measure, UpdateArrived
 from fedward_server.models import Models
-from fedward_server.screening import Directions, norm_of, screen, trained_tensors
+from fedward_server.screening import Directions, screen, trained_tensors
 from fedward_server.state import JobState
 from fedward_server.unmasking import UnmaskedMean
 
@@ -103,10 +104,12 @@ class Combination:
     Attributes:
         shares: the weight of each update in the aggregate, in site order; they add up to 1.
         combine: aggregates a block.
+        by_tensor: the functions that take the place of `combine` for some tensors, by name.
     """
 
     shares: Sequence[float]
     combine: Combine
+    by_tensor: Mapping[str, Combine] = field(default_factory=dict)
 
 
 def weighted_sum(factors: Sequence[float]) -> Combine:
@@ -190,16 +193,21 @@ def squared_distances(updates: Updates) -> NDArray[np.float64]:
 
 
 def norm_clipped_mean(rule: NormClippedMean, updates: Updates) -> Combination:
-    """Weighted mean of updates whose L2 norm is clipped first (Sun et al., 2019)."""
-    squares = np.zeros(len(updates))
-    for rows in updates:
-        for position, row in enumerate(rows):
-            wide = row.astype(np.float64)
-            squares[position] += np.dot(wide, wide)
-    clips = rule.max_norm / np.maximum(np.sqrt(squares), rule.max_norm)
+    """Weighted mean of updates whose L2 norm is clipped first (Sun et al., 2019).
+
+    The norm is the one that reports show. It leaves out statistics, so their median keeps one site from setting them.
+    """
+    measured = weight_names(updates.layout)
     shares = updates.shares()
-    factors = [share * clip for share, clip in zip(shares, clips.tolist(), strict=True)]
-    return Combination(shares, weighted_sum(factors))
+    factors = []
+    for update, share in zip(updates.updates, shares, strict=True):
+        norm = norm_of(update.values, updates.layout, measured, is_precise=True)
+        factors.append(share * (rule.max_norm / max(norm, rule.max_norm)))
+    middle = _mean_without_extremes(len(updates), (len(updates) - 1) // 2).combine
+    by_tensor = dict.fromkeys(updates.layout.offsets.keys() - measured, middle)
+    # Profiles can only be read as weighted means, and change no prediction.
+    by_tensor |= dict.fromkeys(PROFILES, weighted_sum(shares))
+    return Combination(shares, weighted_sum(factors), by_tensor)
 
 
 RULES: Mapping[type, Callable[[Any, Updates], Combination]] = {
@@ -325,17 +333,18 @@ def aggregate(
                 rows = ordered.read(name, start, stop)
                 if witness is not None:
                     witness(name, rows)
-                step = combination.combine(rows)
+                combine = combination.by_tensor.get(name, combination.combine)
+                step = combine(rows)
                 del rows  # before the next block is read
                 moment_blocks = _read_moments(rule, moments, name, start, stop)
                 # Statistics are only averaged, because an optimiser's step could make a variance negative.
-                if not name.endswith(STATISTICS):
+                if not is_statistic(name):
                     step = optimize(rule, moment_blocks, step)
                 elif name == SCAN_PROFILE and model.layout.has_room_for_covariance:
                     step = -model.read(name, start, stop)  # erases what sites of version 0.5 have sent
                 for block, moment_writer in zip(moment_blocks, moment_writers, strict=True):
                     moment_writer.write(block)
-                writer.write(model.read(name, start, stop) + step)
+                writer.write(add_step(name, model.read(name, start, stop), step))
     except FloatingPointError as error:
         raise RefusedError(Reason.NOT_FINITE, f"the aggregate is too large for float32 ({error})") from error
     sites = [update.site for update in ordered.updates]

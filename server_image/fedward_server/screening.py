@@ -13,11 +13,11 @@ from statistics import median
 
 import numpy as np
 
-from fedward_protocol.encodings.packed import BLOCK
 from fedward_protocol.encodings.updates import unshared_tensors
+from fedward_protocol.normalisation import weight_names
 from fedward_protocol.plan import Plan
-from fedward_protocol.reasons import UPDATE_REFUSED, Reason, RefusedError
-from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, Values, blocks
+from fedward_protocol.reasons import UPDATE_REFUSED
+from fedward_protocol.tensors import Layout, Values
 from fedward_server.events import Measure, UpdateArrived
 
 ABSURD = 100.0
@@ -40,32 +40,8 @@ _SAMPLED_VALUES = 1 << 19
 
 
 def trained_tensors(model: Layout, plan: Plan) -> frozenset[str]:
-    """Return the names of the weights that sites train and share, by which their updates are compared.
-
-    Statistics such as those of batch normalisation are left out, because their scale depends on each site's scans.
-    """
-    weights = frozenset(name for name in model.offsets if not name.endswith(STATISTICS))
-    return weights - unshared_tensors(model, plan.model)
-
-
-def norm_of(values: BlockSource, model: Layout, tensors: Collection[str]) -> float:
-    """Return the L2 norm of some tensors, and check that all tensors are finite.
-
-    Raises:
-        RefusedError: NOT_FINITE.
-    """
-    total = 0.0
-    for name, start, stop in blocks(model, BLOCK):
-        block = values.read(name, start, stop)
-        with np.errstate(over="ignore", invalid="ignore"):
-            squares = float(np.einsum("i,i->", block, block))
-            if not math.isfinite(squares):  # float32 overflows from values of 1e19
-                squares = float(np.einsum("i,i->", block, block, dtype=np.float64))
-        if not math.isfinite(squares):
-            raise RefusedError(Reason.NOT_FINITE, f"in tensor {name[:80]!r}")
-        if name in tensors:
-            total += squares
-    return math.sqrt(total)
+    """Return the names of the weights that sites train and share, by which their updates are compared."""
+    return weight_names(model) - unshared_tensors(model, plan.model)
 
 
 # ---------------------------------------------------------------- lengths

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from fedward_protocol.encodings.patches import is_rounded
 from fedward_protocol.encodings.updates import largest_update_nbytes, open_update
+from fedward_protocol.normalisation import norm_of
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.transport import MAX_TRANSFERS
 from fedward_protocol.privacy.required_filters import shows_added_clip
@@ -38,7 +39,7 @@ from fedward_server.messages import (
     read_release,
     read_report,
 )
-from fedward_server.screening import norm_of, trained_tensors
+from fedward_server.screening import trained_tensors
 from fedward_server.slots import Slot, Slots
 from fedward_server.state import JobState, Phase
 from fedward_server.uploads import Upload

@@ -9,6 +9,7 @@ import numpy as np
 
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.encodings.updates import open_update
+from fedward_protocol.normalisation import is_variance
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import TensorFile, Values
@@ -87,7 +88,7 @@ class UnmaskedMean:
             total += file.read(name, start, stop).view(np.uint32)
         secagg.apply_masks(self._masks, total, self._numbers.word(name, start))
         mean = self._numbers.decode(name, total, self._weight)
-        if name.endswith(".running_var"):
+        if is_variance(name):
             # Rounding must not take a variance of nearly zero below it, where batch normalisation gives NaN.
             lowest = -self._model.read(name, start, stop)
             largest_error = self._numbers.decode(name, secagg.word(len(self._files)), self._weight)

@@ -7,7 +7,6 @@ their digests.
 from __future__ import annotations
 
 import shutil
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import IO, Protocol
 
@@ -18,10 +17,11 @@ from fedward_cli.folders.stripping import strip_weights
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.kept_models import CASES, FILES, LABELS, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
+from fedward_protocol.normalisation import local_tensors
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.spreadsheets import requote
 from fedward_protocol.stripped_copies import original_digest
-from fedward_protocol.tensors import read_tensors, write_tensors
+from fedward_protocol.tensors import Layout, read_tensors, write_tensors
 
 SITE_MODEL = "site-model.safetensors"
 """The final model with this site's values of `model.local`."""
@@ -160,12 +160,11 @@ def with_written(receipt: Receipt, path: Path) -> Receipt:
 def _merge_local(folder: Path) -> None:
     """Merge the site's own layers into the final model in `folder`, and write `site-model.safetensors`.
 
-    The trainer's file may replace only the tensors that `model.local` names.
+    The trainer's file may replace only the tensors that stay at the site.
     """
-    patterns = read_plan(folder).model.local
     shared = read_tensors(folder / MODEL)
     own = read_tensors(folder / LOCAL)
-    names = {name for name in shared if any(fnmatchcase(name, pattern) for pattern in patterns)}
+    names = local_tensors(Layout.read(folder / MODEL), read_plan(folder).model)
     if own.keys() != names or any(own[name].shape != shared[name].shape for name in names):
         raise InputError(f"{folder / LOCAL}: has other tensors than model.local names; report this to the researcher")
     write_tensors(folder / SITE_MODEL, shared | own)

@@ -15,8 +15,9 @@ from fedward_protocol.advice import Advice
 from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
 from fedward_protocol.encodings.patches import MOST_CHANGED, is_rounded
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
+from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
-from fedward_protocol.tensors import STATISTICS, Layout, blocks
+from fedward_protocol.tensors import Layout, blocks
 from fedward_protocol.tied_tensors import unsent_aliases
 
 Shares = dict[str, float]
@@ -46,7 +47,7 @@ class FirstModel:
     def trained_parameters(self, plan: Plan) -> int:
         """Return the number of values that training changes by their gradients."""
         fixed = self.frozen | self.tied
-        specs = (spec for spec in self.layout.specs if spec.name not in fixed and not spec.name.endswith(STATISTICS))
+        specs = (spec for spec in self.layout.specs if spec.name not in fixed and not is_statistic(spec.name))
         return sum(spec.size for spec in specs if plan.model.may_change(spec.name))
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import torch
 
 from fedward_protocol.networks.table import DEFAULT_NETWORK
+from fedward_protocol.normalisation import is_variance
 from fedward_protocol.plan import Model
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -54,9 +55,9 @@ def fix_statistics(network: torch.nn.Module) -> None:
 
 
 def repair_variances(network: torch.nn.Module) -> None:
-    """Raise running variances to zero where the noise of a privacy filter has made them negative."""
+    """Raise running variances to zero where a stored model has negative ones."""
     for name, values in network.named_buffers():
-        if name.endswith(".running_var"):
+        if is_variance(name):
             values.clamp_(min=0)
 
 

@@ -5,9 +5,7 @@ from __future__ import annotations
 import re
 
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
-
-BATCH_NORMS = "*.bn*"
-"""The pattern in `model.local` that asks for FedBN (Li et al., 2021)."""
+from fedward_protocol.normalisation import BATCH_NORMS
 
 RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
 ROBUST_RULES = (*RULES_WITHOUT_A_MEAN, "NormClippedMean")

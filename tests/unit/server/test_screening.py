@@ -9,10 +9,11 @@ import pytest
 from tests.unit.server.aggregator_bench import PLAN, update, update_arrived
 from tests.unit.server.screened_rounds import Rounds, sent
 
+from fedward_protocol.normalisation import norm_of
 from fedward_protocol.plan import Krum, Model, Network, Privacy, SparseVector, Training
 from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_server.messages import History, job_status
-from fedward_server.screening import Conduct, norm_of, screen, trained_tensors
+from fedward_server.screening import Conduct, screen, trained_tensors
 from fedward_server.state import Part, Site
 from fedward_server.transitions import begin, replay
 

@@ -35,6 +35,7 @@ from fedward_protocol.encodings.updates import (
     write_update,
 )
 from fedward_protocol.files import refusing_when_full
+from fedward_protocol.normalisation import added_local_tensors
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Model, NormClip, Percentile, SparseVector
 from fedward_protocol.privacy.loss import Loss
 from fedward_protocol.reasons import Reason, RefusedError
@@ -329,7 +330,8 @@ def filter_update(
                 source = update = Update(source, model, out.parent, frozen_tensors(model, settings))
                 guarantees = _apply_filters(filters, update, key)
             unshared = unshared_tensors(model, settings)
-            source = Without(source, unshared)
+            # The tensors that FedBN adds are still masked, because gateways of earlier releases mask them too.
+            source = Without(source, unshared | added_local_tensors(model, settings))
             # A trainer packs if the aggregator can read that. Those of the first release never do.
             packs = is_packed(raw) or encoding in first_release.ENCODINGS
             masked = mask(source, model) if mask else None

@@ -18,7 +18,10 @@ SITES = ("east", "north", "port", "south", "west")
 
 def tensors(seed, scale=1.0):
     random = np.random.default_rng(seed)
-    return {name: (random.standard_normal(shape) * scale).astype(np.float32) for name, shape in SHAPES.items()}
+    drawn = {name: (random.standard_normal(shape) * scale).astype(np.float32) for name, shape in SHAPES.items()}
+    if not seed:  # the model, whose variances are positive
+        drawn["norm.running_var"] = 1 + np.abs(drawn["norm.running_var"])
+    return drawn
 
 
 def moment_paths(rule, folder):
