@@ -142,6 +142,15 @@ def asks_for_cases(files: Mapping[str, str]) -> bool:
     return not federations.isdisjoint(receivers)
 
 
+def never_asks_for_cases(files: Mapping[str, str]) -> bool:
+    """Return whether a program's files are known, and call `cases()` on no object, whatever its name."""
+    for node in syntax_nodes(Script(files=dict(files))):
+        match node:
+            case ast.Call(func=ast.Attribute(attr="cases"), args=[]):
+                return False
+    return bool(files)
+
+
 def _last_name(node: ast.AST) -> str:
     return ast.unparse(node).rpartition(".")[2]
 

@@ -1,6 +1,7 @@
 """The jobs of a comparison can be planned although the sites differ, and equal fits are recognised."""
 
 import json
+from contextlib import nullcontext
 from datetime import UTC, datetime
 
 import pytest
@@ -9,12 +10,15 @@ from tests.unit.cli.compare.factories import EXAMPLE, plan_of, write_site
 from tests.unit.imaging.datasets import classified_sites
 from tests.unit.imaging.datasets.sites import declare
 
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import changed_job
 from fedward_cli.local.cohorts import ensure_key, key_file
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import ALONE, Variant, choose_variants, parse_variants
 from fedward_cli.local.request import Request
+from fedward_cli.records import CONFIGURATION, write_record
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.scores import Trained
 from fedward_node.gateway.storage.cohorts import CohortStore
@@ -41,23 +45,69 @@ def test_a_site_trains_alone_although_the_others_have_no_test_patient(tmp_path):
     assert {site: len(plan.sites) for site, plan in plans_alone(tmp_path).items()} == {"large": 1, "tiny": 2}
 
 
-@pytest.mark.parametrize(("exponent", "has_begun", "rate"), [(0.5, False, 1), (0.5, True, 1.5), (1, False, 1.5)])
-def test_a_single_site_drops_the_rate_that_makes_up_for_small_sites(tmp_path, exponent, has_begun, rate):
+def design_with(root, *settings, is_saved=False):
     for site in ("north", "south"):
-        write_site(tmp_path / "sites" / site, ["t1"])
-    rule = {"algorithm": "FedAvgM", "weightExponent": exponent, "serverLearningRate": 1.5}
-    job = Request(tmp_path / "sites", (), test_fraction=0.2).job()
-    job = changed_job(job, [f"aggregation={json.dumps(rule)}"], job.data_folders())
-    design = Design(job, tmp_path / "out", lambda: plan_of(job))
+        write_site(root / "sites" / site, ["t1"])
+    job = Request(root / "sites", (), test_fraction=0.2).job()
+    if is_saved:
+        data = {"dataset": "data", "modalities": ["t1"], "regions": {"lesion": ["lesion"]}, "testFraction": 0.2}
+        settings = ("model={network: {}}", f"data={json.dumps(data)}", "rounds.count=3", *settings)
+    job = changed_job(job, settings, job.data_folders())
+    return job, Design(job, root / "out", lambda: plan_of(job))
+
+
+@pytest.mark.parametrize(
+    "rule",
+    ["{algorithm: FedAdam}", "{algorithm: NormClippedMean, maxNorm: 1}", "{algorithm: FedAvgM, serverMomentum: 0.5}"],
+)
+def test_a_baseline_has_the_plan_that_it_has_without_the_jobs_rule(tmp_path, rule):
+    plans = []
+    for settings in ([], [f"aggregation={rule}"]):
+        _, design = design_with(tmp_path, *settings)
+        trainings = design.trainings(choose_variants(None, {}, ["pooled", "alone"]), 1)
+        plans.append([plan_of(design.job_of(each)).model_dump(exclude={"job"}) for each in trainings])
+    assert plans[0] == plans[1]
+    assert {plan["aggregation"]["algorithm"] for plan in plans[1]} == {"FedAvg"}
+
+
+def test_a_baseline_takes_over_the_schedule_of_the_server_and_does_not_rescale_its_updates(tmp_path):
+    rule = "aggregation={algorithm: FedAvgM, serverLearningRate: 0.1, serverSchedule: polynomial}"
+    _, design = design_with(
+        tmp_path, rule, "training={updateRms: 0.01, optimizer: {schedule: constant}}", is_saved=True
+    )
     (pooled,) = design.trainings(choose_variants(None, {}, ["pooled"]), 1)
-    folder = Folder(pooled.folder)
-    first = plan_of(job if has_begun else design.job_of(pooled))
+    plan = plan_of(design.job_of(pooled))
+    assert plan.aggregation.algorithm == "FedAvg"
+    assert plan.training.update_rms is None
+    assert plan.training.optimizer.schedule == "polynomial"
+
+
+@pytest.mark.parametrize("is_saved", [False, True])
+def test_a_row_that_an_earlier_release_has_begun_keeps_its_rule_for_all_seeds(tmp_path, is_saved):
+    job, design = design_with(tmp_path, "aggregation={algorithm: FedAdam, tau: 0.1}", is_saved=is_saved)
+    trainings = design.trainings(choose_variants(None, {}, ["pooled"]), 2)
+    begun = configure_job(job, lambda _: None)
+    folder = Folder(trainings[0].folder)
     folder.make()
-    folder.plan.write_bytes(first.canonical())
+    folder.plan.write_bytes(begun.plan().canonical())
+    if begun.configuration:
+        write_record(folder.out / CONFIGURATION, begun.configuration)
 
-    resumed = plan_of(design.job_of(pooled))
+    assert [plan_of(design.job_of(each)).aggregation for each in trainings] == [begun.plan().aggregation] * 2
 
-    assert first.aggregation.server_learning_rate == resumed.aggregation.server_learning_rate == rate
+
+@pytest.mark.parametrize(("variant", "is_refused"), [("pooled", True), ("alone", True), ("federated", False)])
+def test_a_program_that_reads_its_own_files_has_no_baselines(tmp_path, variant, is_refused):
+    for site in ("north", "south"):
+        (tmp_path / site).mkdir()
+        (tmp_path / site / "table.csv").write_text("age\n50\n")
+    program = tmp_path / "program/train.py"
+    program.parent.mkdir()
+    program.write_text("import fedward\nfederation = fedward.connect({})\n")
+    job = Request(program, [f"{site}={tmp_path / site}" for site in ("north", "south")]).job()
+    (chosen,) = choose_variants(None, {}, [variant])
+    with pytest.raises(InputError, match="--only federated") if is_refused else nullcontext():
+        Design(job, tmp_path / "out", job.plan).check(chosen)
 
 
 def test_only_the_plain_federation_and_the_pool_are_one_fit_with_one_step_in_a_round(tmp_path):
