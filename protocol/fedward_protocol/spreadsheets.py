@@ -6,7 +6,7 @@ import codecs
 import csv
 import io
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 _MONTH = "(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(uary|ruary|ch|il|e|y|ust|t|tember|ober|ember)?"
 _CONVERTED = re.compile(
@@ -49,6 +49,20 @@ def decode_text(content: bytes) -> str:
         return content.decode("utf-8-sig")
     except UnicodeError:
         return content.decode("cp1252")
+
+
+def has_stray_quote(lines: Sequence[str], delimiter: str) -> bool:
+    """Return whether the lines that were parsed as one row are several rows, joined by a quote that is left open.
+
+    Such a quote runs to the end of the text, or to the opening quote of a later cell.
+    """
+    if len(lines) < 2:
+        return False
+    try:
+        list(csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True))
+    except csv.Error:
+        return True
+    return False
 
 
 def csv_text(rows: Iterable[Iterable[object]]) -> str:

@@ -45,6 +45,7 @@ class Unused(StrEnum):
     MASK = "taken for masks"
     TABLE = "with a table that is not read"
     OTHER = "of another kind"
+    EXCLUDED = "in a folder that is named for excluded scans"
 
 
 class Legend(NamedTuple):
@@ -128,6 +129,7 @@ class Case:
         declared_patient: the patient's name before another declaration joined them with others, if one has.
         lesion: what the mask's values mean, if a classifier sees only the lesion.
         needs_no_label: the job reads no labels, so the scan alone makes a case.
+        checked_name: the name that `data check` shows for the scan, if a job without labels gives it another.
     """
 
     name: str
@@ -152,6 +154,7 @@ class Case:
     declared_patient: str | None = field(default=None, compare=False)
     lesion: LesionLabels | None = None
     needs_no_label: bool = False
+    checked_name: str | None = field(default=None, compare=False)
 
     @property
     def is_labelled(self) -> bool:
@@ -263,6 +266,7 @@ class Folder:
         patient_tables: the tables beside a standard layout whose patients the split keeps together.
         absent_names: the names in `split_files` that fit no case.
         ignores_labels: the dataset is read as "unlabelled", without masks and classes.
+        patients_fault: why a table that would have given the cases their patients cannot be used.
     """
 
     format: str
@@ -299,6 +303,7 @@ class Folder:
     patient_tables: tuple[Path, ...] = ()
     absent_names: tuple[str, ...] = ()
     ignores_labels: bool = False
+    patients_fault: RefusedError | None = field(default=None, compare=False)
 
     @property
     def skips_slices(self) -> bool:

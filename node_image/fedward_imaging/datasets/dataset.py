@@ -17,6 +17,7 @@ from fedward_imaging.datasets.cases import (
     T,
     Volume,
 )
+from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import SPLIT
 from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
 from fedward_imaging.datasets.inspection import inspect
@@ -88,7 +89,8 @@ def load(
     Raises:
         RefusedError: the dataset cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
     """
-    return load_folder(find_cases(root, data.format), data, seed, prepare, threads, is_external=is_external)
+    found = read_declared_files(root, data.format).record_in(find_cases(root, data.format))
+    return load_folder(found, data, seed, prepare, threads, is_external=is_external)
 
 
 def load_folder(

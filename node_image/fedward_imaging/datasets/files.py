@@ -26,6 +26,12 @@ def walk(root: Path) -> tuple[list[Path], int]:
     Raises:
         RefusedError: DATASET_EMPTY, or DATASET_UNREADABLE if the folder itself cannot be opened.
     """
+    files, _, unopened = walk_with_lost(root)
+    return files, unopened
+
+
+def walk_with_lost(root: Path) -> tuple[list[Path], list[Path], int]:
+    """Return the result of `walk`, and between its parts the broken links that it does not list as files."""
     try:
         if not any(root.iterdir()):
             raise FileNotFoundError
@@ -49,7 +55,7 @@ def walk(root: Path) -> tuple[list[Path], int]:
         files += [Path(folder, name) for name in sorted(names) if not name.startswith(".")]
     # A broken link to an image is a file of its case that cannot be read; any other may have been a folder.
     lost = {path for path in files if not ending_of(path.name) and not os.access(path, os.F_OK)}
-    return [path for path in files if path not in lost], len(unopened) + len(lost)
+    return [path for path in files if path not in lost], sorted(lost), len(unopened) + len(lost)
 
 
 def versions(files: Iterable[Path]) -> list[list[Path]]:

@@ -6,6 +6,7 @@ import logging
 import warnings
 from pathlib import Path
 
+from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
@@ -31,7 +32,8 @@ def inspect(root: Path, layout: str = "auto") -> Inspection:
 
 
 def count_files(root: Path) -> Inspection:
-    """Count each file of a folder as a usable case."""
+    """Count each file of a folder as a usable case. Refuse a damaged declaration, as the trainer of a program does."""
+    read_declared_files(root)
     files, unopened = walk(root)
     return _without_reading(len(files), unopened)
 

@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, T
+from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.discovery.label_free import has_no_labels
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.opened import (
@@ -73,6 +74,7 @@ def find_labels(root: Path, layout: str) -> Folder:
     if is_pool(root):
         selection = replace(Selection.for_check(layout=layout), task=task_of_job(None, has_targets=False))
         return replace(open_dataset(root, selection).folder, cases=(), origins={})
+    read_declared_files(root, layout)
     return replace(find_cases(root, layout), cases=(), test_cases=())
 
 

@@ -15,7 +15,9 @@ from pathlib import Path
 from typing import cast
 
 from fedward.declarations import Declarations, Declared
+from fedward_imaging.datasets.declared_files import DeclaredFiles, read_declared_files
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
+from fedward_imaging.datasets.discovery.label_free import find_unlabelled
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, open_dataset
@@ -43,7 +45,7 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     The result has no cases if Fedward cannot read the folder's layout, which only the training program may know.
 
     Raises:
-        RefusedError: the opt-outs cannot be read, or the dataset's own split or `setAside` cannot be followed.
+        RefusedError: a declaration is damaged, or the dataset's patients, split or `setAside` cannot be followed.
     """
     dataset = open_if_known(root, data.with_known_format())
     if dataset is None:
@@ -56,7 +58,7 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     for unread in dataset.unread_declarations():
         _log.warning("a file that looks like %s is left to the program; `fedward data check` names it", unread.kind)
         refusals |= dict.fromkeys(unread.cases, unread.error())
-    cases = [replace(_declared(each), refusal=refusals.get(each.case.name)) for each in dataset.declared()]
+    cases = [replace(_declared(each, data), refusal=refusals.get(each.case.name)) for each in dataset.declared()]
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
 
@@ -77,8 +79,32 @@ def open_if_known(root: Path, data: Data) -> Dataset | None:
             reason, cause = refused.reason, refused.detail
     if name := _file_that_holds_out(root):
         raise RefusedError(reason, f"{name} holds out cases, which cannot be kept from the program: {cause}")
+    has_files = reason not in (Reason.DATASET_EMPTY, Reason.DATASET_UNREADABLE)
+    if has_files and (dataset := _open_without_labels(root, data, read_declared_files(root, data.format))):
+        return dataset
     _log.warning("the program alone decides on patients and splits, because Fedward finds no cases: %s", cause)
     return None
+
+
+def _open_without_labels(root: Path, data: Data, declared: DeclaredFiles) -> Dataset | None:
+    """Open the scans of a folder whose labels only the program can read; None if the hospital declares no patients.
+
+    Raises:
+        RefusedError: the hospital's declarations cannot be applied to the scans.
+    """
+    if declared.split_fault:
+        raise RefusedError(*declared.split_fault)
+    if not (declared.describes_patients or declared.has_patient_table or declared.has_damaged_classes):
+        return None
+    try:
+        folder = find_unlabelled(root, declared.foreign)
+    except RefusedError:
+        if declared.describes_patients:
+            raise
+        return None  # the table may be the program's own
+    dataset = Dataset(folder, Selection(data))
+    has_patients = any(case.patient for case in folder.cases)
+    return dataset if has_patients or declared.has_damaged_classes else None
 
 
 def _file_that_holds_out(root: Path) -> str:
@@ -112,14 +138,17 @@ def _is_foreign_split(file: Path) -> bool:
     return not isinstance(names, list) or any(isinstance(each, dict | list) for each in names)
 
 
-def _declared(found: DeclaredCase) -> Declared:
+def _declared(found: DeclaredCase, data: Data) -> Declared:
     case = found.case
+    exclusions = [Exclusion.OPTED_OUT, Exclusion.SET_ASIDE]
+    if data.is_unlabelled:
+        exclusions.append(Exclusion.NO_PATIENT)
     return Declared(
         name=case.name,
         patient=found.patient,
         has_patient=bool(case.patient) or caseless(found.patient) != caseless(case.name),
         part=None if found.split is None else cast("Part", found.split or "unused"),
-        is_excluded=found.exclusion in (Exclusion.OPTED_OUT, Exclusion.SET_ASIDE),
+        is_excluded=found.exclusion in exclusions,
         files=case.files,
         aliases=tuple(filter(None, (case.patient, case.table_patient, *case.aliases))),
         scans=case.image_files,

@@ -10,11 +10,13 @@ import csv
 import io
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from fedward_protocol.datasets import name_index
 from fedward_protocol.datasets.opt_out_files import OPT_OUT, SIMILAR
-from fedward_protocol.spreadsheets import decode_text, plain_cell
+from fedward_protocol.datasets.unopened import why_unopened
+from fedward_protocol.spreadsheets import decode_text, has_stray_quote, plain_cell
 
 TABLES = (".csv", ".tsv")
 
@@ -36,23 +38,76 @@ _HEAD_NBYTES = 1 << 14
 _MAX_LINES_ABOVE_HEADER = 30
 
 
-def dissent_in_file(path: Path) -> str | None:
-    """Describe the first cell of a CSV or TSV file's consent column that does not plainly give consent, if any.
+@dataclass(frozen=True, slots=True)
+class Dissent:
+    """Why a table does not show that all of its patients consent.
 
-    An unreadable file gives None, because no labels can be read from it either.
+    Attributes:
+        cause: The rest of a sentence that begins with the table's name.
+        is_damage: The table cannot be read to its end, so it may hide a refusal.
     """
-    try:
-        with path.open("rb") as file:
-            head = file.read(_HEAD_NBYTES).replace(b"\0", b"").decode(errors="replace")
-        if not (_AGREEMENT.search(head) or _REFUSAL.search(head)):
-            return None
-        text = decode_text(path.read_bytes())
-        # Commas within cells can outnumber the delimiter, so each is tried.
-        readers = [csv.reader(io.StringIO(text, newline=""), delimiter=each) for each in _DELIMITERS]
-        readings = [[(reader.line_num, cells) for cells in reader] for reader in readers]
-    except (OSError, UnicodeError, csv.Error):
+
+    cause: str
+    is_damage: bool = False
+
+
+def dissent_in_file(path: Path) -> str | None:
+    """Return the cause that `find_dissent` gives, if any."""
+    dissent = find_dissent(path)
+    return dissent.cause if dissent else None
+
+
+def find_dissent(path: Path) -> Dissent | None:
+    """Find the first cell of a CSV or TSV file's consent column that does not plainly give consent.
+
+    A file that cannot be read to its end counts too, if its name or its header shows that it is about consent.
+    """
+    is_named = bool(_AGREEMENT.search(path.name))
+    if cause := why_unopened(path):
+        return Dissent(cause, is_damage=True) if is_named else None
+    with path.open("rb") as file:
+        head = file.read(_HEAD_NBYTES).replace(b"\0", b"").decode(errors="replace")
+    if not (_AGREEMENT.search(head) or _REFUSAL.search(head)):
         return None
-    return dissent_in(max(readings, key=lambda rows: max(map(_rank_as_header, _top(rows)), default=())))
+    try:
+        text = decode_text(path.read_bytes())
+    except UnicodeError:
+        rows, _ = _best_reading(head)
+        damage = "is not plain text to its end"
+    else:
+        rows, damage = _best_reading(text)
+    if not damage:
+        cause_in_cell = dissent_in(rows)
+        return Dissent(cause_in_cell) if cause_in_cell else None
+    # Without a header, the damage may lie in the header itself.
+    _, header = max(_top(rows), key=_rank_as_header, default=(0, [head]))
+    if is_named or any(map(_answer_of_consent, header)):
+        return Dissent(f"may record consent, and {damage}", is_damage=True)
+    return None
+
+
+def _best_reading(text: str) -> tuple[list[Row], str]:
+    """Parse a text with the delimiter that gives the likeliest header. Commas within cells can outnumber it."""
+    # A last line of our own shows whether a quote is still open.
+    lines = [*io.StringIO(text, newline="").readlines(), "\n"]
+    readings = [_read_rows(lines, delimiter) for delimiter in _DELIMITERS]
+    return max(readings, key=lambda each: (max(map(_rank_as_header, _top(each[0])), default=()), bool(each[1])))
+
+
+def _read_rows(lines: Sequence[str], delimiter: str) -> tuple[list[Row], str]:
+    """Return the rows before the first damage, and a description of that damage; "" if there is none."""
+    reader = csv.reader(lines, delimiter=delimiter)
+    rows: list[Row] = []
+    parsed = 0
+    try:
+        for cells in reader:
+            if has_stray_quote(lines[parsed : reader.line_num], delimiter):
+                return rows, f"opens a quote in line {parsed + 1} that is never closed"
+            parsed = reader.line_num
+            rows.append((parsed, cells))
+    except csv.Error:
+        return rows, f"cannot be read from line {parsed + 1} on"
+    return rows, ""
 
 
 def dissent_in(rows: Sequence[Row]) -> str | None:

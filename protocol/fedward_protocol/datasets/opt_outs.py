@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_protocol.datasets import name_index
-from fedward_protocol.datasets.consent_columns import TABLES, dissent_in_file
+from fedward_protocol.datasets.consent_columns import TABLES, find_dissent
 from fedward_protocol.datasets.name_index import has_role, without_decimals
 from fedward_protocol.datasets.opt_out_files import (
     DOCUMENTS,
@@ -23,6 +23,7 @@ from fedward_protocol.datasets.opt_out_files import (
 )
 from fedward_protocol.datasets.opt_out_files import FILE as FILE
 from fedward_protocol.datasets.pools import pooled_folders, pooled_name
+from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.spreadsheets import decode_text, plain_cell
 
@@ -121,8 +122,12 @@ def _read_lists(root: Path, known: Iterable[Path] | None) -> OptOuts:
         raise UnreadableOptOutsError(detail, "check its permissions") from error
     lists = set(filter(may_be_opt_out_list, found))
     for path in found:
-        if path not in lists and (dissent := dissent_in_file(root / path)):
-            raise unconsented(path, dissent)
+        dissent = None if path in lists else find_dissent(root / path)
+        if dissent and dissent.is_damage:
+            remedy = "repair or restore the file, because it may hide a refusal"
+            raise UnreadableOptOutsError(f"{_shown_table(path)} {dissent.cause}", remedy)
+        if dissent:
+            raise unconsented(path, dissent.cause)
     files = sorted({*lists, *(path for path in known or () if os.path.lexists(root / path))})
     lines = [line for path in files for line in _lines(shown_name(path), _text_of(root, path))]
     return OptOuts(tuple(lines), tuple(files))
@@ -131,13 +136,19 @@ def _read_lists(root: Path, known: Iterable[Path] | None) -> OptOuts:
 def unconsented(table: Path, dissent: str) -> UnreadableOptOutsError:
     """Return the error for a dataset's table in which a column shows that some patients have not consented.
 
-    `dissent` describes what was found. An unusual file name is not shown, because it may be a person's name.
+    `dissent` describes what was found.
     """
-    is_usual = table.stem.lower() in ("labels", "patients", "participants", "metadata", "consent")
     remedy = (
         f"list the patients without consent in {FILE} and remove the column, or rename it if it means something else"
     )
-    return UnreadableOptOutsError(f"{table.name if is_usual else f'a table *{table.suffix}'} {dissent}", remedy)
+    return UnreadableOptOutsError(f"{_shown_table(table)} {dissent}", remedy)
+
+
+def _shown_table(table: Path) -> str:
+    """Return what a message calls a table. An unusual file name is not shown, because it may be a person's name."""
+    if table.stem.lower() in ("labels", "patients", "participants", "metadata", "consent"):
+        return table.name
+    return f"a table *{table.suffix}"
 
 
 def _text_of(root: Path, path: Path) -> str:
@@ -149,7 +160,7 @@ def _text_of(root: Path, path: Path) -> str:
     if path.suffix.lower() in DOCUMENTS:
         raise UnreadableOptOutsError(*unread)
     try:
-        return decode_text((root / path).read_bytes())
+        text = decode_text((root / path).read_bytes())
     except OSError as error:
         detail = f"{shown} cannot be read ({error.strerror})"
         raise UnreadableOptOutsError(detail, "give it the permissions of the scans") from None
@@ -157,6 +168,9 @@ def _text_of(root: Path, path: Path) -> str:
         is_named_as_text = path.suffix.lower() in TEXTS
         cause, remedy = (f"{shown} is not a text file", "save it as UTF-8") if is_named_as_text else unread
         raise UnreadableOptOutsError(cause, remedy) from None
+    if cause := why_unopened(root / path):
+        raise UnreadableOptOutsError(f"{shown} {cause}", "fetch it")
+    return text
 
 
 def _lines(file: str, content: str) -> Iterator[Line]:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, Folder, Unused, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Unused, notice_about
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.classified import find_any, find_scans_of_any_layout
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
@@ -13,25 +14,31 @@ from fedward_imaging.datasets.discovery.unlabelled import scan_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
+from fedward_imaging.datasets.splits.patients import with_joined_patients
 from fedward_imaging.datasets.splits.proposals import resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_without_labels
 from fedward_imaging.datasets.tables.table_search import find_tables
+from fedward_imaging.datasets.unread.suspects import Kind, suspect_of
 from fedward_imaging.datasets.voxels.colours import with_colours
+from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.opt_out_files import SIMILAR
 from fedward_protocol.plan.data import UNLABELLED
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 
 
-def find_unlabelled(root: Path) -> Folder:
+def find_unlabelled(root: Path, ignored: Collection[Path] = ()) -> Folder:
     """Find a folder's scans with their patients and splits, whether or not they have masks or classes.
 
-    The scans that dataset.json lists for testing without labels stay unread, as in every job.
+    The scans that dataset.json lists for testing without labels stay unread, as in every job. The `ignored` files
+    are treated as absent.
 
     Raises:
         RefusedError: the folder has no scans, or its dataset.json or its table of labels is invalid.
     """
     files, unopened = walk(root)
+    files = [path for path in files if path not in ignored]
     description = find_description(root, files)
     tables = find_tables(root, files, description, []).tables
     folder, stored_channels = find_scans_of_any_layout(root, description, files, "auto", tables)
@@ -46,11 +53,12 @@ def find_unlabelled(root: Path) -> Folder:
         ignores_labels=True,
     )
     if not description.lists_cases:
-        folder = _without_unpaired_masks(root, folder)
+        folder = _without_excluded_folders(root, _without_unpaired_masks(root, folder))
     declared = declared_proposals(folder, description)
     folder, of_table = read_without_labels(resolve(folder, declared), files, description)
     check_declared_columns(folder, description)
     folder = settle(folder, description, declared + of_table, grouping_folders(root, folder.cases), files)
+    folder = _as_in_check(root, folder)
     return replace(
         folder,
         format=UNLABELLED,
@@ -58,6 +66,77 @@ def find_unlabelled(root: Path) -> Folder:
         description=description.folder / DESCRIPTION if description.document else None,
         unopened=unopened,
     )
+
+
+def _as_in_check(root: Path, folder: Folder) -> Folder:
+    """Give each scan the patient and the split that `data check` shows, by which the hospital writes its lists.
+
+    Cases that another source gives one patient stay together, and each name of a patient can still be used to opt out.
+    """
+    try:
+        checked = find_any(root)
+    except RefusedError:
+        # Without labels, the hospital checks the folder as unlabelled too.
+        return folder
+    by_file = {path: case for case in checked.cases for path in case.image_files}
+    cases = []
+    for case in folder.cases:
+        shown = next((by_file[path] for path in case.image_files if path in by_file), None)
+        cases.append(_with_declarations_of(shown, case) if shown else case)
+    own_patients = [case.patient for case in folder.cases + folder.test_cases]
+    sources = {topic: checked.sources[topic] for topic in ("patients", "split") if topic in checked.sources}
+    folder = replace(folder, cases=tuple(cases), sources={**sources, **folder.sources})
+    return with_joined_patients(folder, own_patients, "the scans without labels")
+
+
+def _with_declarations_of(shown: Case, case: Case) -> Case:
+    aliases = [*case.aliases, *shown.aliases, case.patient]
+    if shown.name != case.name:
+        case = replace(case, checked_name=shown.name)
+        aliases.append(shown.name)
+    # A list that names the scan as the check does may fit no case here.
+    is_split_as_shown = shown.side in (TEST, VALIDATION) or (case.checked_name and shown.side is not None)
+    return replace(
+        case,
+        patient=shown.patient or case.patient,
+        declared_patient=shown.declared_patient or case.declared_patient,
+        table_patient=shown.table_patient or case.table_patient,
+        aliases=tuple(dict.fromkeys(filter(None, aliases))),
+        side=shown.side if is_split_as_shown else case.side,
+    )
+
+
+def _without_excluded_folders(root: Path, folder: Folder) -> Folder:
+    """Leave out the scans in folders such as withdrawn/, which are named like a list of exclusions or opt-outs."""
+    places = {name for case in folder.cases for path in case.image_files for name in folders_of(root, path)}
+    excluding = set(filter(_is_named_for_exclusions, places))
+    kept = []
+    left_out = []
+    for case in folder.cases:
+        if any(excluding.intersection(folders_of(root, path)) for path in case.image_files):
+            left_out.append(case)
+        else:
+            kept.append(case)
+    if not left_out:
+        return folder
+    remedy = 'rename the folder, or give the paths of all scans with "scanPath" in dataset.json'
+    if not kept:
+        raise RefusedError(Reason.DATASET_EMPTY, "all scans lie in a folder that is named for excluded scans", remedy)
+    notices = notice_about(
+        [case.name for case in left_out],
+        NoticeCode.FILES_UNUSED,
+        "scans are left out, because their folder is named for excluded scans",
+        f"If they may be used, {remedy}.",
+    )
+    unused = {**folder.unused, **{path: Unused.EXCLUDED for case in left_out for path in case.image_files}}
+    return replace(folder, cases=tuple(kept), unused=unused, notices=folder.notices + notices)
+
+
+def _is_named_for_exclusions(name: str) -> bool:
+    suspect = suspect_of(Path(name))
+    if suspect and suspect.kind is Kind.EXCLUSIONS and suspect.is_certain:
+        return True
+    return bool(SIMILAR.search(name))
 
 
 def _without_unpaired_masks(root: Path, folder: Folder) -> Folder:

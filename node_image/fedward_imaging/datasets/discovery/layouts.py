@@ -175,12 +175,18 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
     known = resolve(folder, declared)
     read = known
     proposals: list[Proposal] = []
-    if has_table(files) or description.tables:
-        with suppress(RefusedError):  # reported when the classes are read
+    is_chosen = has_table(files) or bool(description.tables)
+    has_patient_column = "patient" in description.columns
+    if is_chosen and has_patient_column:
+        read, proposals = read_beside_masks(known, files, description)
+    elif is_chosen or has_patient_column:
+        with suppress(RefusedError):  # the table was parsed before, and may be meant only for a classifier
             read, proposals = read_beside_masks(known, files, description)
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
     folder = with_table_patients(folder, {case.name: case.table_patient for case in read.cases})
+    if read.patients_fault:
+        folder = replace(folder, notices=read.notices, patients_fault=read.patients_fault)
     folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
     if Topic.PATIENTS in of_table.sources and not divided_cases(folder.cases):
         folder = replace(folder, patient_tables=tuple(table.path for table in read.tables))

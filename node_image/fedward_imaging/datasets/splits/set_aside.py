@@ -9,7 +9,8 @@ from fedward_protocol.datasets.notices import NoticeCode
 
 def set_aside(folder: Folder) -> frozenset[str]:
     """Return the names under "setAside" in dataset.json that are cases of the folder."""
-    return frozenset(_listed(folder)).intersection(case.name for case in folder.cases)
+    names = frozenset(_listed(folder))
+    return frozenset(case.name for case in folder.cases if case.name in names or case.checked_name in names)
 
 
 def set_aside_notices(folder: Folder) -> list[Notice]:
@@ -17,7 +18,7 @@ def set_aside_notices(folder: Folder) -> list[Notice]:
 
     The warning gives the entries' positions and not their names, because a name may be that of an opted-out patient.
     """
-    found = set_aside(folder)
+    found = {name for case in folder.cases for name in (case.name, case.checked_name)}
     positions = [str(position) for position, name in enumerate(_listed(folder), start=1) if name not in found]
     if not positions:
         return []

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError
 from fedward_imaging.datasets.tables.passed_over import with_reasons
 from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_imaging.datasets.tables.table import Table, is_named_labels
+from fedward_imaging.datasets.tables.table import Table, TableError, is_named_labels
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
 from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
 from fedward_protocol.datasets.classes import Wanted
@@ -37,22 +36,26 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
     assert root is not None
     index = RowIndex(root, [replace(case, side=None) for case in folder.cases])
     ignored = () if description.tables or description.columns else (RefusedError,)
-    choices: list[Sequence[Table]] = []
-    warned = folder
-    with suppress(*ignored):
+    try:
         candidates = find_tables(root, files, description, [])
-        for fault in candidates.faults:
-            warned = with_lost_columns(warned, fault.columns, fault)
-        choices = [candidates.tables] if candidates.are_chosen else [[table] for table in candidates.tables]
+    except ignored:
+        # `read_declared_files` has refused a damaged declaration, so these tables serve another purpose.
+        return folder, []
+    warned = folder
+    for fault in candidates.faults:
+        warned = _with_lost_patients(warned, with_lost_columns(warned, fault.columns, fault), fault)
+    choices: list[Sequence[Table]] = [candidates.tables]
+    if not candidates.are_chosen:
+        choices = [[table] for table in candidates.tables]
         placed = [table for table in candidates.tables if table_split(root, table.path)]
-        if not candidates.are_chosen and len(placed) > 1 and are_splits(root, [table.path for table in placed]):
+        if len(placed) > 1 and are_splits(root, [table.path for table in placed]):
             choices.insert(0, placed)
     for tables in choices:
         try:
             reading = read_rows(tables, index, {}, description)
         except (NoScanNamedError, *ignored) as refused:
             if warned is folder:
-                warned = with_unread_table(folder, tables[0], index, refused)
+                warned = _with_lost_patients(folder, with_unread_table(folder, tables[0], index, refused), refused)
             continue
         patients = _patients_in(reading)
         names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
@@ -158,7 +161,15 @@ def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedErro
         return folder
     message = f"a table with the patients of the cases is not used, because {refused.cause}"
     notice = Notice(NoticeCode.SAME_PATIENT_SUSPECTED, 1, message, f"To use it, {refused.remedy}.")
+    if isinstance(refused, TableError) and not is_named_labels(refused.path):
+        # The message may leave the site, so it lacks the file's name.
+        notice = replace(notice, remedy=f"To use it, {refused.remedy}:", setting=refused.path.name)
     return replace(folder, notices=(*folder.notices, notice))
+
+
+def _with_lost_patients(folder: Folder, warned: Folder, refused: RefusedError) -> Folder:
+    """Record the table's fault if `warned` has a new warning about it, because opt-outs then cannot be followed."""
+    return folder if warned is folder else replace(warned, patients_fault=refused)
 
 
 def check_declared_columns(folder: Folder, description: Description) -> None:

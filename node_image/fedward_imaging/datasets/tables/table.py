@@ -16,14 +16,17 @@ from pathlib import Path
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
+from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.spreadsheets import decode_text, plain_cell
+from fedward_protocol.spreadsheets import decode_text, has_stray_quote, plain_cell
 
 READABLE_ENDINGS = (".csv", ".tsv", ".xlsx")
+MAX_TABLE_BYTES = 128 << 20
 
 _LABELS = re.compile(r"labels?((\.csv|\.tsv)+(\.txt)?|(\.csv)?\.(xlsx?|ods|numbers))", re.IGNORECASE)
 _DELIMITERS = ",;\t|"
 _MAX_LINES_ABOVE_HEADER = 30
+_HEAD_BYTES = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,12 +84,14 @@ class TableError(ExplainedError):
     """A table is unreadable, ambiguous or contradictory.
 
     Attributes:
+        path: the table's file.
         columns: the table's column names, if its header was read. They are kept out of the error's message, because
             that message may leave the site.
     """
 
     def __init__(self, path: Path, detail: str, columns: Sequence[str] = (), remedy: str = "") -> None:
         super().__init__(Reason.DATASET_FORMAT_UNKNOWN, f"{_title(path)} {detail}", f"{path.name} {detail}", remedy)
+        self.path = path
         self.columns = tuple(filter(None, columns))
 
 
@@ -121,15 +126,28 @@ def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
     if path.suffix.lower() == ".xlsx":
         return _read_workbook(path, is_known)
     try:
-        text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, decode_text)
+        text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, decode_text, MAX_TABLE_BYTES)
     except RefusedError as refused:
-        raise TableError(path, refused.cause.removeprefix(f"{path.name} "), remedy=refused.remedy) from refused
+        # The columns show whether the table matters.
+        detail = refused.cause.removeprefix(f"{path.name} ")
+        raise TableError(path, detail, first_cells(path), refused.remedy) from refused
     headers = [_best_header(_first_rows(text, delimiter), is_known) for delimiter in _DELIMITERS]
     candidates = [(*found, delimiter) for found, delimiter in zip(headers, _DELIMITERS, strict=True) if found]
     if not candidates:
         raise TableError(path, "has no header with two or more columns", remedy="separate them by commas or semicolons")
     _, header, delimiter = max(candidates, key=lambda candidate: candidate[0])
     return _parse(path, text, delimiter, header)
+
+
+def first_cells(path: Path) -> list[str]:
+    """Return the cells in the first line of a text table that may be damaged or too large. Quotes are ignored."""
+    if path.suffix.lower() == ".xlsx" or why_unopened(path):
+        return []
+    with path.open("rb") as file:
+        head = file.read(_HEAD_BYTES).replace(b"\0", b"").decode(errors="ignore")
+    first_line = next(iter(head.strip().splitlines()), "")
+    cells = re.split(f"[{re.escape(_DELIMITERS)}]", first_line.replace('"', ""))
+    return list(filter(None, map(_cell, cells)))
 
 
 @lru_cache(maxsize=1)
@@ -209,20 +227,20 @@ def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
     first_line = header.line
     lines = io.StringIO(text, newline="").readlines()[first_line - 1 :]
     # A last line of our own shows whether a quote is still open; the strict reader would also refuse `"a" ,b`.
-    reader = csv.reader([*lines, "\n", "end"], delimiter=delimiter, skipinitialspace=True)
+    lines += ["\n", "end"]
+    reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
     rows = []
     line = first_line
     clean = cache(_cell)  # most cells of a long table are repetitions
     try:
         for cells in reader:
+            if has_stray_quote(lines[line - first_line : reader.line_num], delimiter):
+                cause = f"opens a quote in line {line} and never closes it"
+                raise TableError(path, cause, header.cells, remedy="close or remove it")
             rows.append(Row(line, tuple(map(clean, cells))))
             line = first_line + reader.line_num
     except csv.Error:
         raise TableError(path, f"cannot be read from line {line} on", header.cells, remedy="check its quotes") from None
-    if rows[-1].cells != ("end",):
-        cause = f"opens a quote in line {rows[-1].line} and never closes it"
-        remedy = "close or remove it"
-        raise TableError(path, cause, header.cells, remedy=remedy)
     return rows[:-1]
 
 

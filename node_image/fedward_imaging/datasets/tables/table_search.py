@@ -47,7 +47,7 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
     """Read the tables that dataset.json names, else those named labels.csv, else all others.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if one that is chosen, or that has a target's column, cannot be read.
+        RefusedError: DATASET_FORMAT_UNKNOWN if one that is chosen, or that has a wanted column, cannot be read.
     """
     names = [*targets, *description.columns.values()]
     declared = declared_tables(files, description, description.tables, "labelTable")
@@ -60,7 +60,7 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
         try:
             tables.append(read_label_table(path, names))
         except TableError as error:
-            if not set(map(class_name, targets)).isdisjoint(map(class_name, error.columns)):
+            if not set(map(class_name, names)).isdisjoint(map(class_name, error.columns)):
                 raise
             if any(columns.has_role(name, role) for name in error.columns for role in (columns.FILE, columns.CASE)):
                 faults.append(error)
@@ -115,21 +115,25 @@ def declared_tables(files: Sequence[Path], description: Description, tables: Seq
     return [by_name[name] for name in dict.fromkeys(names)]
 
 
-def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
-    """Return the files named like labels.csv that lie least deep in a dataset's folder.
+def named_tables(files: Sequence[Path], description: Description) -> list[Path]:
+    """Return the files named like labels.csv that lie least deep in a dataset's folder, and whose format is read.
 
-    Several are accepted only if each belongs to a different split. A workbook such as labels.xlsx is used only if there
-    is no such text file.
+    A workbook such as labels.xlsx is used only if there is no such text file.
     """
     paths = [] if description.class_folders else list(filter(is_named_labels, files))
     texts = [path for path in paths if path.suffix.lower() in (".csv", ".tsv", ".txt")]
     readable = texts or [path for path in paths if path.suffix.lower() in READABLE_ENDINGS]
-    if paths and not readable:
+    depth = min((len(path.parts) for path in readable), default=0)
+    return [path for path in readable if len(path.parts) == depth]
+
+
+def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
+    """Return the `named_tables`. Several are accepted only if each belongs to a different split."""
+    topmost = named_tables(files, description)
+    if not topmost and not description.class_folders and has_table(files):
         cause = "the labels are in a spreadsheet's own format, which is not read"
         remedy = f"save the sheet as CSV in {TABLE}"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
-    depth = min((len(path.parts) for path in readable), default=0)
-    topmost = [path for path in readable if len(path.parts) == depth]
     if len(topmost) > 1 and not are_splits(root, topmost):
         cause = "the folder holds several tables of labels"
         remedy = f"keep one {TABLE}, or give the folder of one dataset"

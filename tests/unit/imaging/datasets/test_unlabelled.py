@@ -84,8 +84,7 @@ def test_any_table_of_classes_gives_its_patients_and_their_opt_outs(tmp_path, ha
         (root / "all.csv").write_text("\n".join(["image,split", *(f"{name}.png,train" for name in NAMES)]))
     (root / "opt-out.txt").write_text("A")
     patients = {case.name: case.patient for case in all_cases(root)}
-    assert sorted(patients) == NAMES[2:]
-    assert (patients["scan102"], patients["scan103"]) == ("B", "B")
+    assert patients == {"scan102": "B", "scan103": "B"}  # any other scan may be A's
 
 
 def test_masks_under_other_names_are_no_scans_and_no_reason_to_drop_the_labels(tmp_path):

@@ -1,0 +1,242 @@
+"""Read the files in which a hospital declares its data, whatever the layout of its folder.
+
+The code that guesses a layout tries several readings, and discards the errors of those that fail. It cannot tell them
+from the errors of a damaged declaration. So `read_declared_files` comes first on every path, and its errors are never
+discarded.
+
+    dataset.json, the files that it names, labels.csv    are refused if they cannot be opened or parsed
+    a list of excluded cases, such as exclude.txt        is refused if it cannot be opened
+    a list of a split, such as test.txt                  likewise, but not by a job whose split is already fixed
+    any other table or list                              gets a warning if it cannot be opened
+
+A dangling link cannot be opened, and neither can the pointer that Git LFS or git-annex leaves in a file's place.
+Opt-outs and tables of consent are read in `fedward_protocol`, because the trainer reads them before every task.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import Folder, Notice
+from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys, read_description
+from fedward_imaging.datasets.discovery.brats import RELEASES
+from fedward_imaging.datasets.files import walk_with_lost
+from fedward_imaging.datasets.refusals import ExplainedError
+from fedward_imaging.datasets.splits.lists import wording
+from fedward_imaging.datasets.splits.lists.contents import READABLE_ENDINGS, format_of, title_of
+from fedward_imaging.datasets.splits.lists.search import documents_among
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import read_label_table
+from fedward_imaging.datasets.tables.table import MAX_TABLE_BYTES, TableError, first_cells, is_table
+from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables
+from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
+from fedward_imaging.datasets.unread.suspects import Kind, suspect_of
+from fedward_imaging.datasets.words import relative_path
+from fedward_imaging.io.formats import ending_of
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.unopened import RESTORE, why_unopened
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
+
+_DECLARING_COLUMNS = (columns.PATIENT, columns.PERHAPS_PATIENT, columns.ACCESSION, columns.SPLIT, columns.PERHAPS_SPLIT)
+_PROTECTING_KEYS = ("patientpattern", "patientcolumn", "patientfolder", "setaside")
+"""The keys of dataset.json that count as Fedward's in any spelling, because patients depend on them."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredFiles:
+    """What a dataset's declarations show before its layout is known.
+
+    Attributes:
+        describes_patients: dataset.json declares patients.
+        has_patient_table: A table of labels has a column of patients.
+        foreign: The files that are named like a declaration, cannot be read as one, and declare no patient or split.
+        has_damaged_classes: One of the `foreign` files may be a table of classes with a mistake.
+        split_fault: The arguments of the error for a list of a split that cannot be opened.
+        unopened: The other tables and lists that cannot be opened, each with the cause.
+    """
+
+    describes_patients: bool = False
+    has_patient_table: bool = False
+    foreign: tuple[Path, ...] = ()
+    has_damaged_classes: bool = False
+    split_fault: tuple[Reason, str, str] | None = None
+    unopened: tuple[tuple[Path, str], ...] = ()
+
+    def record_in(self, folder: Folder) -> Folder:
+        """Return the dataset with the fault of its split, and with a warning about the files that cannot be opened."""
+        assert folder.root is not None
+        folder = replace(folder, split_fault=folder.split_fault or self.split_fault)
+        if not self.unopened:
+            return folder
+        message = "tables or lists cannot be opened, so any patients, classes or splits in them are not used"
+        names = listed(f"{relative_path(folder.root, path)} {cause}" for path, cause in self.unopened)
+        remedy = "Restore them, or move them out of the dataset:"
+        notice = Notice(NoticeCode.FILES_UNUSED, len(self.unopened), message, remedy, setting=names)
+        return replace(folder, notices=(*folder.notices, notice))
+
+
+def read_declared_files(root: Path, layout: str = "auto") -> DeclaredFiles:
+    """Open and parse a dataset's declarations. `layout` is the value of `data.format`.
+
+    Raises:
+        RefusedError: a declaration is damaged. The error names the file, and the line if there is one.
+    """
+    files, lost, _ = walk_with_lost(root)
+    if not any(ending_of(path.name) for path in files):
+        # Only a researcher's program can read this folder, and its files may have any form.
+        return DeclaredFiles()
+    files = sorted([*files, *lost])
+    description, foreign = _read_description(root, files, layout)
+    found = DeclaredFiles(describes_patients=_describes_patients(description), foreign=foreign)
+    _check_named_files(description, files)
+    if not description.tables:
+        found = _with_label_tables(found, files, description)
+    return _with_unopened_lists(found, root, files, description)
+
+
+def check_opens(path: Path, reason: Reason = Reason.DATASET_FORMAT_UNKNOWN, title: str = "") -> None:
+    """Refuse a declaration that cannot be opened. Outside the site it is called `title`, if that is given."""
+    if cause := why_unopened(path):
+        raise ExplainedError(reason, f"{title or path.name} {cause}", f"{path.name} {cause}", RESTORE)
+
+
+def _read_description(root: Path, files: Sequence[Path], layout: str) -> tuple[Description, tuple[Path, ...]]:
+    """Return the dataset's description, and the path of a dataset.json that is another program's."""
+    paths = [path for path in files if path.name == DESCRIPTION]
+    if layout in RELEASES:
+        # Converted datasets below a BraTS release do not describe it.
+        paths = [path for path in paths if path.parent == root]
+    depth = min((len(path.parts) for path in paths), default=0)
+    topmost = [path for path in paths if len(path.parts) == depth]
+    for path in topmost:
+        check_opens(path)
+    if len(topmost) != 1:
+        return Description(root), ()
+    try:
+        return read_description(topmost[0]), ()
+    except RefusedError:
+        if not _is_of_another_program(topmost[0]):
+            raise
+    return Description(root), (topmost[0],)
+
+
+def _is_of_another_program(path: Path) -> bool:
+    """Return whether a dataset.json is intact JSON or JSON Lines, and has none of Fedward's own keys."""
+    content = path.read_bytes()
+    for parts in ([content], content.split(b"\n")):
+        try:
+            documents = [json.loads(part) for part in parts if part.strip()]
+        except (ValueError, RecursionError):
+            continue
+        return bool(documents) and not any(map(_has_own_key, documents))
+    return False
+
+
+def _has_own_key(document: Any) -> bool:
+    if not isinstance(document, dict):
+        return False
+    if not own_keys().isdisjoint(document):
+        return True
+    if any(re.sub(r"[\W_]", "", key.lower()) in _PROTECTING_KEYS for key in document):
+        return True
+    # Other programs count or list their patients under this key.
+    patients = document.get("patients")
+    return isinstance(patients, dict) and any(isinstance(each, str | int) for each in patients.values())
+
+
+def _describes_patients(description: Description) -> bool:
+    if description.patients or description.patient_pattern or description.patient_level:
+        return True
+    return "patient" in description.columns
+
+
+def _check_named_files(description: Description, files: Sequence[Path]) -> None:
+    """Refuse a table that dataset.json names, if it is missing or cannot be parsed."""
+    names = [description.mask_column or "mask", *description.columns.values()]
+    for key, tables in (("labelTable", description.tables), ("caseTable", description.case_tables)):
+        for path in declared_tables(files, description, tables, key):
+            check_opens(path, title=f'the "{key}" of {DESCRIPTION}')
+            read_label_table(path, names if key == "caseTable" else names[1:])
+
+
+def _with_label_tables(found: DeclaredFiles, files: Sequence[Path], description: Description) -> DeclaredFiles:
+    """Parse the tables that are named like labels.csv. One that evidently declares no patient or split may fail."""
+    for path in named_tables(files, description):
+        check_opens(path)
+        try:
+            headings = read_label_table(path, list(description.columns.values())).columns
+        except TableError as error:
+            # A stray quote can hide the header from the parser.
+            headings = tuple(dict.fromkeys([*error.columns, *first_cells(path)]))
+            if description.columns or not _has_other_purpose(path, headings):
+                raise
+            has_classes = found.has_damaged_classes or any(map(columns.is_key, headings))
+            found = replace(found, foreign=(*found.foreign, path), has_damaged_classes=has_classes)
+        if any(columns.has_role(name, columns.PATIENT) for name in headings):
+            found = replace(found, has_patient_table=True)
+    return found
+
+
+def _has_other_purpose(path: Path, headings: Sequence[str]) -> bool:
+    """Return whether a file that cannot be parsed as a table shows its content, and has no patients or splits."""
+    if not headings:
+        return path.suffix.lower() == ".xlsx" and _has_cells(path)
+    if len(headings) == 1:
+        # A single column relates no scan to a patient.
+        return True
+    return not any(columns.has_role(name, role) for name in headings for role in _DECLARING_COLUMNS)
+
+
+def _has_cells(workbook: Path) -> bool:
+    try:
+        return any(read_sheets(workbook))
+    except WorkbookError:
+        return False
+
+
+def _with_unopened_lists(
+    found: DeclaredFiles, root: Path, files: Sequence[Path], description: Description
+) -> DeclaredFiles:
+    """Refuse or record each further table or list that cannot be opened."""
+    unopened = []
+    for path in documents_among(root, files):
+        if format_of(path) not in READABLE_ENDINGS or path.suffix.lower() in ("", ".md"):
+            continue
+        cause = why_unopened(path)
+        if not cause:
+            if is_table(path) and path.stat().st_size > MAX_TABLE_BYTES:
+                unopened.append((path, f"is larger than the limit of {MAX_TABLE_BYTES >> 20} MiB"))
+            continue
+        suspect = suspect_of(path)
+        if suspect and suspect.kind is Kind.EXCLUSIONS:
+            check_opens(path, Reason.MALFORMED, _without_numbers(path) if suspect.is_certain else str(suspect.kind))
+        if is_table(path) and description.columns and not description.tables and not named_tables(files, description):
+            check_opens(path, title=f"a table that may have a column which {DESCRIPTION} names")
+        if title := _title_as_split(path, description):
+            found = replace(found, split_fault=found.split_fault or (Reason.MALFORMED, f"{title} {cause}", RESTORE))
+        else:
+            unopened.append((path, cause))
+    return replace(found, unopened=tuple(unopened))
+
+
+def _title_as_split(path: Path, description: Description) -> str:
+    """Return what a refusal calls a list whose split would be followed; "" for any other file."""
+    title = title_of(path)
+    is_plain = wording.is_plain(title) and bool(wording.split_of(title) or wording.mentions_split(title))
+    if description.split_from:
+        chosen = [name.replace("\\", "/").removeprefix("./") for name in description.split_from]
+        if declared_name(path, description) not in chosen:
+            return ""
+        return _without_numbers(path) if is_plain else f'a file under "splitFrom" in {DESCRIPTION}'
+    return _without_numbers(path) if is_plain else ""
+
+
+def _without_numbers(path: Path) -> str:
+    """Return a file's name for a message that leaves the site. A long number in it may be a patient's."""
+    return re.sub(r"\d{2,}", "*", path.name)

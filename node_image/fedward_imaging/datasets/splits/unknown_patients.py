@@ -1,0 +1,52 @@
+"""Leave out the scans of an unlabelled job that may belong to a patient who must not be used.
+
+A job with labels uses only the labelled scans, for which a hospital declares the patients. An unlabelled job reads all
+others too. A patient is never guessed from such a scan's name, because many names show none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedward_imaging.datasets.cases import TEST, Folder, Notice, Unused, notice_about
+from fedward_imaging.datasets.splits.patients import has_declared_patient
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.plan import Data
+
+_OF_HOSPITAL = Data(dataset="checked")
+"""Settings without a pattern of patients, because a researcher's pattern cannot vouch for a hospital's opt-outs."""
+
+
+def without_known_patient(folder: Folder, *, has_exclusions: bool) -> frozenset[str]:
+    """Return the names of the cases that are left out, because the dataset names only the patients of others.
+
+    Args:
+        folder: The dataset.
+        has_exclusions: The hospital has opt-outs, or cases that are set aside.
+    """
+    if not folder.ignores_labels:
+        return frozenset()
+    has_tests = bool(folder.test_cases) or any(case.side == TEST for case in folder.cases)
+    if not (has_exclusions or has_tests or Unused.EXCLUDED in folder.unused.values()):
+        return frozenset()
+    unknown = frozenset(case.name for case in folder.cases if not has_declared_patient(case, folder, _OF_HOSPITAL))
+    if len(unknown) == len(folder.cases):
+        # The hospital declares no patients, so its lists name scans.
+        return frozenset()
+    return unknown
+
+
+def with_left_out_notice(notices: Sequence[Notice], left_out: Sequence[str]) -> list[Notice]:
+    """Add the warning about the `left_out` cases. It replaces the one that counts each of them as a patient."""
+    names = set(left_out)
+    kept = []
+    for notice in notices:
+        is_replaced = notice.code == NoticeCode.PATIENT_UNKNOWN and notice.cases and names.issuperset(notice.cases)
+        if not is_replaced:
+            kept.append(notice)
+    message = "scans without a declared patient are left out, because they may show an excluded or a test patient"
+    remedy = (
+        'To use them, declare their patients: give each scan a row in the table, or set "patients" or '
+        '"patientPattern" in dataset.json.'
+    )
+    return [*kept, *notice_about(left_out, NoticeCode.PATIENT_UNKNOWN, message, remedy)]
