@@ -17,6 +17,8 @@ LEFT_BEHIND = "modules-left-behind"
 """The name of a file in the state folder, which lists the imported modules that a hospital would not receive."""
 SHARED = "files-shared"
 """The name of a file in the state folder, which lists what the program has changed in a folder that sites share."""
+IN_USERS_FOLDER = "in-users-folder"
+"""The name of an empty file in the state folder, which shows that the program could read the user's other files."""
 _LISTS_A_FOLDER = re.compile(r"\b(getcwd|cwd|listdir|Path)\(\)")
 _TEXT_METHODS = frozenset(
     {
@@ -68,6 +70,8 @@ def enter(program: Path, job: Job) -> None:
     names = _names_in(sources or [program.read_text(errors="replace")], script.get("args", ()))
     # The root, where a container starts by default, has none of the program's files.
     may_read = start != Path("/") and (not sources or _may_read(start, sources, names))
+    if may_read:
+        (job.state / IN_USERS_FOLDER).touch()
     # Links cannot stand in for the folder above.
     if may_read and (os.access(start, os.W_OK) or ".." in names):
         others = (name for name in names - {".", ".."} if not job.state.is_relative_to(start / name))

@@ -101,6 +101,7 @@ def compare(
     from fedward_cli.local.compare.page import SCORES
     from fedward_cli.local.compare.run_warnings import bias_notes
     from fedward_cli.local.compare.variants import choose_variants, parse_variants
+    from fedward_cli.local.numbering import comparison_folder
     from fedward_cli.local.request import Request
     from fedward_cli.local.run import run_training
     from fedward_cli.report.paired.tables import notes_on, summary_lines, tables_of
@@ -121,8 +122,8 @@ def compare(
         lesion=lesion,
     )
     variants = choose_variants(file, parse_variants(added or ()), only or ())
-    out = out or comparing.DEFAULT_OUT
     new_view = partial(progress_view, has_summary=True)
+    out = out or comparison_folder(comparing.DEFAULT_OUT, new_view().say)
     compared = comparing.compare(
         request, variants, out, run_training, new_view, seeds=seeds, simulated_sites=simulated_sites, folds=folds
     )

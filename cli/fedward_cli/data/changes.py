@@ -1,7 +1,8 @@
-"""Find out whether a dataset's files have changed since some moment.
+"""Decide whether a folder holds the same data as before, by the names and contents of its files.
 
-File timestamps show whether a change is possible. One digest of all files then distinguishes a real change from a
-restored copy or new permissions. No list of files is stored, because it would name patients.
+The files include `dataset.json`, the tables and the scans' headers, so the answer covers label names, channels and
+spacing. No list of files is stored, because it would name patients. Times decide only for what an earlier release has
+recorded without a digest.
 """
 
 from __future__ import annotations
@@ -13,57 +14,104 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedward_cli.report.wording import plural
+from fedward_imaging.datasets.check_cache.location import file_of_digests
 from fedward_imaging.progress import phase
-from fedward_protocol.datasets.pools import pooled_folders
+from fedward_protocol.datasets.file_digests import FileDigests
+from fedward_protocol.datasets.pools import pooled_folders, read_pool
 from fedward_protocol.reasons import RefusedError
 
-_MAX_BYTES = 2**31
-"""The largest dataset that gets a digest. Reading a larger one again would delay the result."""
+_UNREADABLE = bytes(32)
+"""Stands for the digest of a file that cannot be read."""
 
 
 class DataFiles:
-    """The files of a dataset, or of a pool and its sites, except those in the folder `without`."""
+    """The files that a dataset has now, or a pool and its sites, except those in the folder `without`.
+
+    Attributes:
+        sites: The files of each site of a pool; none for another dataset.
+    """
 
     def __init__(self, root: Path, without: Path | None = None) -> None:
         from fedward_imaging.datasets.files import walk
 
         self._root = root
-        self._roots = [root]
+        self.sites: dict[str, DataFiles] = {}
         with suppress(RefusedError):
-            self._roots += pooled_folders(root).values()
+            self.sites = {name: DataFiles(folder, without) for name, folder in pooled_folders(root).items()}
         try:
-            found = [path for each in self._roots for path in walk(each)[0]]
+            found = walk(root)[0]
         except RefusedError:  # an empty folder
             found = []
         self._files = [path for path in found if not (without and path.is_relative_to(without))]
 
     def digest(self) -> str:
-        """Return the SHA-256 of all names and contents; empty if the files are too large or unreadable."""
-        whole = hashlib.sha256()
-        try:
-            regular = [path for path in self._files if path.is_file()]
-            if sum(path.stat().st_size for path in regular) > _MAX_BYTES:
-                return ""
-            with phase("computing the data's checksum", len(regular)) as advance:
-                for path in regular:
-                    whole.update(os.fsencode(os.path.relpath(path, self._root)) + b"\0")
-                    with path.open("rb") as file:
-                        whole.update(hashlib.file_digest(file, "sha256").digest())
-                    advance()
-        except OSError:
-            return ""
-        return whole.hexdigest()
+        """Return the SHA-256 of the files' names and contents, wherever the folder lies; empty if it has no file."""
+        if self.sites:
+            return self._digest_of_pool()
+        contents = self._contents()
+        # The user may work in the data folder, and other runs are no data.
+        runs = tuple(f"{path.parent.parent}{os.sep}" for path in contents if path.parts[-2:] == ("run", "lock"))
+        return self._combined({path: each for path, each in contents.items() if not str(path).startswith(runs)})
+
+    def are_same_as(self, digest: str) -> bool:
+        """Return whether these are the data that had this digest. An empty digest matches nothing."""
+        if not digest:
+            return False
+        return digest == self.digest() or digest == self._digest_up_to_0_11()
 
     def changes(self, since: float, digest: str = "") -> str:
-        """Describe the changes since a Unix time. There are none if the files still have the `digest` of that time."""
-        newer = self._newer(since)
-        return "" if newer and digest and digest == self.digest() else newer
+        """Describe how the data differ from those that had the `digest` at a Unix time; "" if they do not."""
+        if not digest:
+            return self._newer(since)
+        if self.are_same_as(digest):
+            return ""
+        return self._newer(since) or "files have been replaced"
+
+    def _contents(self) -> dict[Path, bytes]:
+        digests = FileDigests(file_of_digests(self._root))
+        regular = list(filter(os.path.isfile, self._files))
+        contents = {}
+        try:
+            with phase("computing the data's checksum", len(regular)) as advance:
+                for path in regular:
+                    try:
+                        contents[path] = digests.of(path)
+                    except OSError:
+                        contents[path] = _UNREADABLE
+                    advance()
+        finally:
+            digests.save(is_complete=len(contents) == len(regular))
+        return contents
+
+    def _combined(self, contents: dict[Path, bytes]) -> str:
+        whole = hashlib.sha256()
+        for path, content in contents.items():
+            whole.update(os.fsencode(os.path.relpath(path, self._root)) + b"\0" + content)
+        return whole.hexdigest() if contents else ""
+
+    def _digest_of_pool(self) -> str:
+        """Return the digest of a pool's patients and of its sites' data, without the paths that its file contains."""
+        whole = hashlib.sha256()
+        for name, site in sorted(read_pool(self._root).sites.items()):
+            patients = site.model_dump_json(exclude={"folder"})
+            whole.update(f"{name}\0{patients}\0{self.sites[name].digest()}\0".encode())
+        return whole.hexdigest()
+
+    def _digest_up_to_0_11(self) -> str:
+        """Return the digest that earlier releases stored. It also covers a pool's paths, and runs among the data."""
+        contents = self._contents()
+        for site in self.sites.values():
+            contents |= site._contents()
+        return self._combined(contents)
 
     def _newer(self, since: float) -> str:
-        if count := _count_newer(self._files, since):
+        datasets = [self, *self.sites.values()]
+        files = [path for each in datasets for path in each._files]
+        if count := _count_newer(files, since):
             return f"{plural(count, 'file')} {'has' if count == 1 else 'have'} been written"
-        parents = {parent for path in self._files for parent in path.parents}
-        folders = {*self._roots, *(parent for parent in parents if any(map(parent.is_relative_to, self._roots)))}
+        roots = [each._root for each in datasets]
+        parents = {parent for path in files for parent in path.parents}
+        folders = {*roots, *(parent for parent in parents if any(map(parent.is_relative_to, roots)))}
         return "files have been moved or removed" if _count_newer(folders, since) else ""
 
 

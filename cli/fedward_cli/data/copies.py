@@ -41,7 +41,7 @@ class Snapshot(Origin):
 
     Attributes:
         copied_at: the Unix time at which reading began.
-        digest: that of all files of the source; empty if they are too large.
+        digest: that of all files of the source. Releases up to 0.11 left it empty above 2 GiB.
         relative_source: the path from the site to the source, which stays valid if both are moved together.
         is_random: the patients were dealt to the sites at random, and not by a column such as their hospital.
     """
@@ -87,6 +87,14 @@ def origin_of_new_copy(source: Path) -> Origin:
 def mark_as_copy(sites: Path, origin: Origin) -> None:
     """Record in a site, or in a folder of sites, where it comes from."""
     write_record(sites / _ORIGIN_FILE, origin)
+
+
+def note_moved_source(sites: Path, source: Path) -> None:
+    """Record the new place of the dataset from which the sites in a folder were copied."""
+    for mark in sites.glob(f"*/{_ORIGIN_FILE}"):
+        origin = parse(Snapshot, mark.read_bytes(), str(mark))
+        places = {"source": str(source), "relative_source": os.path.relpath(source, mark.parent.resolve())}
+        write_record(mark, origin.model_copy(update=places))
 
 
 def unmark_deleted_copy(sites: Path) -> None:

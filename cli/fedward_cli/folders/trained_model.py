@@ -60,6 +60,7 @@ class _Versioned(BaseModel):
 
 class _Attempt(Record):
     data: dict[str, Path] | None = None
+    out: Path | None = None
 
 
 def open_model(path: Path) -> TrainedModel:
@@ -109,9 +110,35 @@ def data_folders_of(run: Folder) -> dict[str, Path]:
     Raises:
         InputError: the run's record of them is damaged.
     """
+    return {site: after_move(run, path) for site, path in (_last_attempt(run).data or {}).items()}
+
+
+def after_move(run: Folder, path: Path) -> Path:
+    """Return a path that a run has recorded, or its new place if it is gone because both were moved together.
+
+    Raises:
+        InputError: the run's record of its own folder is damaged.
+    """
+    before = None if os.access(path, os.F_OK) else _last_attempt(run).out
+    if before is None:
+        return path
+    moved = Path(os.path.normpath(run.out / os.path.relpath(path, before)))
+    return moved if os.access(moved, os.F_OK) else path
+
+
+def initial_weights_of(run: Folder) -> Path:
+    """Return the file of a local run's `model.initial`.
+
+    Raises:
+        OSError: the run has none.
+    """
+    return after_move(run, run.weights.readlink())
+
+
+def _last_attempt(run: Folder) -> _Attempt:
     if not os.access(run.attempt, os.R_OK):
-        return {}
-    return parse(_Attempt, run.attempt.read_bytes(), str(run.attempt)).data or {}
+        return _Attempt()
+    return parse(_Attempt, run.attempt.read_bytes(), str(run.attempt))
 
 
 def run_of(weights: Path) -> Folder | None:
@@ -133,7 +160,7 @@ def runs_behind(weights: Path) -> Iterator[Folder]:
         yield run
         if not run.weights.is_symlink():
             return
-        weights = run.weights.readlink()
+        weights = initial_weights_of(run)
 
 
 def lineage_of(weights: Path) -> tuple[Ancestor, ...]:

@@ -21,13 +21,23 @@ from fedward_autoconfig.spec.capabilities import Capability, Obstacle
 from fedward_autoconfig.spec.draft import ConfigurationError
 from fedward_cli.errors import InputError, damaged, visible
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
 from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.jobs.site_data import check_command, survey_sites
-from fedward_cli.records import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
+from fedward_cli.records import (
+    CONFIGURATION,
+    RESULT,
+    Choice,
+    Configuration,
+    read_closed,
+    read_configuration,
+    read_result,
+    read_rounds,
+)
 from fedward_imaging.training.pretrained import UnreachableError, find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, capabilities_of, configured, given_fields
@@ -76,17 +86,16 @@ def configure_job(
     Args:
         job: the job as the user gave it.
         say: called with progress messages.
-        out: the run's folder. If this job was begun there, its choices stay, even where data or machine have changed.
-            Only a job with a folder fetches pretrained weights.
+        out: the run's folder. If this job has a result there, its choices stay, even where data or machine have
+            changed. Only a job with a folder fetches pretrained weights.
         runs_here: whether this machine's GPUs set the default effort and limit the memory.
 
     Raises:
         InputError: a site has no usable data, or the sites do not fit each other or the job.
     """
     if not (_is_automatic(job) and job.policies):
-        has_begun = out is not None and Folder(out).plan.exists()
-        return job if has_begun else _with_counted_patients(job, say)
-    if out and (resumed := with_stored_choices(job, out)):
+        return job if out and has_begun(out) else _with_counted_patients(job, say)
+    if out and has_begun(out) and (resumed := with_stored_choices(job, out)):
         return resumed
     given = _planned_fields(job.job)
     job, found = _survey_with_or_without_labels(job, say)
@@ -343,6 +352,26 @@ def _missing_weights(
             raise InputError(refused.detail) from refused
         return refused
     return None
+
+
+def has_begun(out: Path) -> bool:
+    """Return whether a folder holds a run that must keep its plan. One without any result is planned anew."""
+    return Folder(out).plan.exists() and not is_false_start(out)
+
+
+def is_false_start(out: Path) -> bool:
+    """Return whether a local run has not come as far as a single round or score. It may still be running."""
+    folder = Folder(out)
+    try:
+        if read_rounds(out) or read_closed(out) or folder.model.exists():
+            return False
+        if not (out / RESULT).exists():
+            # It was stopped before its processes started. Earlier releases wrote no digests at the start.
+            return digests_folder(folder).exists()
+        result = read_result(out)
+    except (OSError, InputError):
+        return False
+    return result.state != "Completed" and not result.fetched and not result.rounds_done
 
 
 def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:

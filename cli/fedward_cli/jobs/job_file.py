@@ -100,6 +100,11 @@ class JobFile:
             return None
         return Script(files=dict(self.code or {}), **source.model_dump(exclude={"config_map"}))
 
+    @property
+    def is_named_after_folder(self) -> bool:
+        """Whether the job is a `train.py`, which takes its name from the folder that it lies in."""
+        return self.path.name == "train.py"
+
     def plan(self, uid: str = "00000000-0000-0000-0000-000000000000") -> Plan:
         """Resolve the job's plan.
 
@@ -118,6 +123,9 @@ class JobFile:
     def plan_to_resume(self, begun: Plan) -> Plan:
         """Resolve the job's plan with the uid of the stored plan `begun`, and the defaults of that plan's release."""
         plan = with_defaults_of(begun, self.plan(begun.job.uid), self.job.spec)
+        if self.is_named_after_folder:
+            # Renaming that folder does not make it another job.
+            plan = plan.model_copy(update={"job": begun.job})
         if self.as_in_0_3 is not None and plan != begun:
             with suppress(InputError):  # it is incomplete without what it inherits
                 older = replace(self, job=self.as_in_0_3, as_in_0_3=None).plan_to_resume(begun)

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import filecmp
 import uuid
+from collections.abc import Mapping
+from pathlib import Path
 
+from fedward_cli.data.changes import DataFiles
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, plan_fields
+from fedward_cli.folders.run_data import stored_digest
+from fedward_cli.folders.trained_model import after_move
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, parse, write_record
 from fedward_protocol.files import write_file
@@ -22,6 +28,8 @@ class _AttemptRecord(Record):
     attempt: AttemptNumber
     data: dict[str, str] | None = None
     """The folder of each site's data."""
+    out: str | None = None
+    """The run's own folder, which shows later that it has been moved."""
 
 
 def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
@@ -62,20 +70,51 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
             write_record(folder.out / CONFIGURATION, job.configuration)
         write_file(folder.plan, plan.canonical())
     data = {site: str(job.data_folder(site)) for site in plan.sites}
-    if last is not None and last.data not in (None, data):
-        changes = (f"  {site}: was {path}, is {data[site]}" for site, path in (last.data or {}).items())
+    if last is not None and (replaced := _replaced_folders(folder, last, data)):
+        changes = (f"  {site}: was {path}, is {data.get(site)}" for site, path in replaced.items())
         raise OtherRunError(f"{folder.out}: contains a run on other data; choose another --out:", *changes)
+    if job.weights is not None:
+        _link_weights(folder, job.weights)
     attempt = Attempt(plan, (last.attempt if last else 0) + again)
-    write_file(folder.attempt, _AttemptRecord(attempt=attempt.number, data=data).model_dump_json())
+    write_file(folder.attempt, _AttemptRecord(attempt=attempt.number, data=data, out=str(folder.out)).model_dump_json())
     return attempt
 
 
 def has_same_data(folder: Folder, job: JobFile) -> bool:
-    """Return whether the run in a folder was begun on the job's data folders, as far as it has recorded them."""
+    """Return whether the run in a folder can go on with the job's data.
+
+    That needs the same data in any folder, or else the run's own folders, where cases may have been corrected.
+    """
     if not folder.attempt.exists():
         return True
     last = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt))
-    return last.data in (None, {site: str(path) for site, path in job.data_folders().items()})
+    return not _replaced_folders(folder, last, {site: str(path) for site, path in job.data_folders().items()})
+
+
+def _replaced_folders(folder: Folder, last: _AttemptRecord, data: Mapping[str, str]) -> dict[str, str]:
+    """Return the run's folder of each site that now has another folder with other data."""
+    if last.data is None:
+        return {}
+    if last.data.keys() != data.keys():
+        return last.data
+    replaced = {}
+    for site, before in last.data.items():
+        now = Path(data[site])
+        if now in (Path(before), after_move(folder, Path(before))):
+            continue
+        if not DataFiles(now, folder.out).are_same_as(stored_digest(folder, site)):
+            replaced[site] = before
+    return replaced
+
+
+def _link_weights(folder: Folder, weights: Path) -> None:
+    """Link a run to its `model.initial`, which may have moved. The plan has the digest of those weights."""
+    if folder.weights.is_symlink():
+        linked = after_move(folder, folder.weights.readlink())
+        # A copy of the weights may lack the run that has trained them.
+        weights = linked if linked.exists() and filecmp.cmp(linked, weights, shallow=False) else weights
+    folder.weights.unlink(missing_ok=True)
+    folder.weights.symlink_to(weights)
 
 
 def _difference(name: str, old: object, new: object) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.trained_model import runs_behind
+from fedward_cli.folders.trained_model import initial_weights_of, runs_behind
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, pseudonym
@@ -72,4 +72,4 @@ def cohort_of(run: Folder, site: str) -> Cohort:
 def earlier_runs(folder: Folder) -> Iterator[Folder]:
     """Yield the run whose model this one started from, then the run before that one, and so on."""
     if folder.weights.is_symlink():
-        yield from (run for run in runs_behind(folder.weights.readlink()) if run.out != folder.out)
+        yield from (run for run in runs_behind(initial_weights_of(folder)) if run.out != folder.out)

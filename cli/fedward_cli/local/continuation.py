@@ -1,4 +1,4 @@
-"""Continue a local run with more rounds."""
+"""Continue a local run with more rounds, or on data that have changed."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ import asyncio
 import shlex
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from fedward.checkpoints import SCHEDULE_FOLLOWS_JOB, has_checkpoints
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import BASELINE_RUNS, Folder
+from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.cohorts import cohort_notes
@@ -30,10 +31,12 @@ from fedward_cli.records import (
     scores_of,
     write_record,
 )
+from fedward_cli.records.findings import DATA_CHANGED
 from fedward_protocol.advice import Advice
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.plan import Plan
+from fedward_protocol.text import listed
 
 EARLIER = "earlier"
 """The folder that keeps a run's results from before each continuation, in subfolders `rounds-N`."""
@@ -114,6 +117,21 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
         say(f"warning: {warning}")
 
 
+def go_on_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], say: Callable[[str], None]) -> None:
+    """Prepare the run in a locked folder for the changed data of some sites, and say what stays as it was."""
+    for site in sites:
+        write_file(_mark_of_change(folder, site), "")
+    if sites and plan.rounds.count:
+        say(
+            f"warning: the data of {listed(sites)} have changed. This run keeps its plan and its cases, so it learns "
+            "no new label and uses no new case. To plan anew, choose another --out."
+        )
+
+
+def _mark_of_change(folder: Folder, site: str) -> Path:
+    return digests_folder(folder) / f"{site}.changed"
+
+
 def _stored_schedule_warning(folder: Folder, plan: Plan, rounds_before: int) -> Advice | None:
     """Return a warning if a program resumes from checkpoints that it wrote when the job had `rounds_before` rounds."""
     states = [folder.program(site) for site in plan.sites]
@@ -168,7 +186,11 @@ def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
     They cover a learning-rate schedule that changed with the number of rounds or that a program has stored, and test
     patients who were scored more than once.
     """
-    yield from cohort_notes(folder, plan)
+    notes = list(cohort_notes(folder, plan))
+    yield from notes
+    for site in plan.sites:
+        if _mark_of_change(folder, site).exists() and not any(each.site == site for each in notes):
+            yield Problem(reason=DATA_CHANGED, detail="files have changed since the run was planned", site=site)
     optimizer = plan.training.optimizer
     earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
     for result in sorted(earlier, key=lambda each: each.rounds_planned):

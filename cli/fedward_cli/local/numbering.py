@@ -9,14 +9,15 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder, is_in_use
-from fedward_cli.jobs.automatic import with_stored_choices
+from fedward_cli.folders.run import Folder, is_in_use, runs_within
+from fedward_cli.folders.run_data import digests_folder
+from fedward_cli.jobs.automatic import is_false_start, with_stored_choices
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.continuation import longer_plan, remove
 from fedward_cli.local.missing_tests import lacks_tests
-from fedward_cli.local.outdated import changes_since
-from fedward_cli.records import RESULT, read_result, read_rounds
+from fedward_cli.local.outdated import changed_sites, changes_since
+from fedward_cli.records import RESULT, read_result
 from fedward_protocol.reasons import RefusedError
 
 RUNS = Path("runs")
@@ -26,7 +27,8 @@ RUNS = Path("runs")
 def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> Iterator[Path]:
     """Yield the folder for a run: `out`, or else the folder in which this job was begun, or else a new numbered one.
 
-    A run that has completed on earlier data is not this job's result, so it is passed over.
+    A run that has completed on earlier data is not this job's result, so it is passed over. So is one whose script has
+    worked in the user's folder.
     """
     if out is not None:
         yield out
@@ -34,15 +36,19 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
     name = job.job.metadata.name
     existing = _numbered(name)
     newest_first = [existing[number] for number in sorted(existing, reverse=True)]
-    same_job = [path for path in newest_first if is_run_of(path, job)]
-    current = (path for path in same_job if not _is_outdated(path, job))
-    false_starts = (path for path in newest_first[:1] if _is_false_start(path) and not is_in_use(Folder(path)))
+    # The job's name is that of its folder, which may have been renamed.
+    renamed = sorted(set(RUNS.glob("*")) - set(newest_first), reverse=True) if job.is_named_after_folder else []
+    same_job = [path for path in (*newest_first, *renamed) if is_run_of(path, job)]
+    current = (path for path in same_job if not may_have_read_other_files(path) and not _is_outdated(path, job))
+    false_starts = (path for path in newest_first[:1] if is_false_start(path) and not is_in_use(Folder(path)))
     if reusable := next(current, None) or next(false_starts, None):
         yield reusable
         return
     is_first = not RUNS.exists()
     path = _claim(name, max(existing, default=0) + 1)
-    if same_job:
+    if same_job and may_have_read_other_files(same_job[0]):
+        say(f"starting a new run in {path}, because {_in_users_folder(same_job[0])}")
+    elif same_job:
         say(f"starting a new run in {path}, because the data have changed since {same_job[0]}")
     elif newest_first:
         last = shlex.quote(str(newest_first[0]))
@@ -55,6 +61,39 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
             path.rmdir()
             if is_first:
                 RUNS.rmdir()
+
+
+def comparison_folder(default: Path, say: Callable[[str], None]) -> Path:
+    """Return the folder for a comparison without --out: `default`, or a numbered one if its script must run again."""
+    path = default
+    earlier = None
+    number = 1
+    while (runs := runs_within(path)) and all(map(may_have_read_other_files, runs)):
+        earlier = path
+        number += 1
+        path = default.with_name(f"{default.name}-{number}")
+    if earlier and not path.exists():
+        say(f"starting a new comparison in {path}, because {_in_users_folder(earlier)}")
+    return path
+
+
+def may_have_read_other_files(path: Path) -> bool:
+    """Return whether a run has completed, and its script has worked in the user's folder, whose files it may need."""
+    from fedward.working_folder import IN_USERS_FOLDER
+
+    folder = Folder(path)
+    try:
+        has_completed = read_result(path).state == "Completed"
+        return has_completed and any(
+            (folder.program(site) / IN_USERS_FOLDER).exists() for site in folder.read_plan().sites
+        )
+    except (OSError, InputError):
+        return False
+
+
+def _in_users_folder(path: Path) -> str:
+    option = f"--out {shlex.quote(str(path))}"
+    return f"the script may read files in this folder that have changed; to use the earlier results, add {option}"
 
 
 def _numbered(name: str) -> dict[int, Path]:
@@ -111,18 +150,8 @@ def _adds_rounds(path: Path, job: JobFile) -> bool:
         return False
 
 
-def _is_false_start(path: Path) -> bool:
-    """Return whether a local run ended without a single round or score."""
-    try:
-        result = read_result(path)
-        has_results = result.rounds_done or read_rounds(path) or Folder(path).model.exists()
-    except (OSError, InputError):
-        return False
-    return result.state in ("Failed", "Stopped") and not result.fetched and not has_results
-
-
 def clear_false_start(folder: Folder, job: JobFile) -> None:
-    """Delete the state of another job's run that ended without any result, so that `job` can use the folder.
+    """Delete the state of a run that ended without any result, unless it has the plan and the data of `job`.
 
     A failed job that only tests starts anew too, because resuming it would keep the tests from before the repair.
 
@@ -131,15 +160,16 @@ def clear_false_start(folder: Folder, job: JobFile) -> None:
     """
     from fedward_node.gateway.budgets.ledger import Ledger
 
-    if not _is_false_start(folder.out):
+    if not is_false_start(folder.out):
         return
-    result = read_result(folder.out)
-    has_failed_test = result.only_tests and result.state == "Failed"
-    if is_run_of(folder.out, job) and not has_failed_test:
+    result = read_result(folder.out) if (folder.out / RESULT).exists() else None
+    has_failed_test = result is not None and result.only_tests and result.state == "Failed"
+    if is_run_of(folder.out, job) and not has_failed_test and not changed_sites(folder, job.data_folders()):
         return
     for ledger in folder.run.glob("gateways/*/ledger.db"):
         with suppress(RefusedError):  # its gateway reports a damaged ledger
             Ledger(ledger).end_all_reservations()
     for path in (folder.aggregator, folder.run / "trainers", folder.attempt, folder.plan, folder.out / RESULT):
         remove(path)
+    remove(digests_folder(folder))
     folder.make()

@@ -2,29 +2,67 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fedward_cli.data.changes import DataFiles
 from fedward_cli.data.copies import changed_sources
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import Problem, Result
+from fedward_cli.folders.run_data import digest_path, record_start, stored_digest
+from fedward_cli.records import Problem, Result, read_result
 from fedward_cli.records.findings import RESULT_OUTDATED
 from fedward_cli.report.findings import write_result
 from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
+
+
+def changed_sites(folder: Folder, data: Mapping[str, Path]) -> list[str]:
+    """Return the sites whose data are not those that the run in a folder has last read."""
+    try:
+        result = read_result(folder.out)
+    except (OSError, InputError):
+        result = None
+    changed = []
+    for site, root in data.items():
+        if result is not None and result.state == "Completed":
+            has_changed = bool(changes_since(result, folder, site, root))
+        else:
+            digest = stored_digest(folder, site)
+            has_changed = bool(digest) and not DataFiles(root, folder.out).are_same_as(digest)
+        if has_changed:
+            changed.append(site)
+    return changed
+
+
+@contextmanager
+def reading_data(folder: Folder, plan: Plan, data: Mapping[str, Path]) -> Iterator[None]:
+    """Record the data that some sites of a run read during the block.
+
+    A researcher's program may write a cache into its data folder, so files that appear meanwhile count as its own.
+    """
+    listed = {site: DataFiles(root, folder.out) for site, root in data.items()}
+    for site, files in listed.items():
+        record_start(folder, site, files)
+    try:
+        yield
+    finally:
+        for site, files in () if plan.model.is_built_in else listed.items():
+            if files.are_same_as(stored_digest(folder, site)):
+                _record_end(folder, site, data[site])
 
 
 def record_data(result: Result, folder: Folder, data: Mapping[str, Path]) -> None:
-    """Store a digest of each site's data files, so that later changes to the data can be recognised.
-
-    An empty digest is stored for a site whose files have been modified since the run read them.
-    """
+    """Store the digest of each site's present data as that of a completed run. Runs themselves use `reading_data`."""
+    del result
     for site, root in data.items():
-        files = DataFiles(root, folder.out)
-        digest = files.digest()
-        with suppress(OSError):  # a full disk must not fail a completed run
-            write_file(_digest_path(folder, site), "" if files.changes(_read_at(result)) else digest)
+        _record_end(folder, site, root)
+
+
+def _record_end(folder: Folder, site: str, root: Path) -> None:
+    with suppress(OSError):  # a full disk must not fail a completed run
+        write_file(digest_path(folder, site), DataFiles(root, folder.out).digest())
 
 
 def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
@@ -37,7 +75,7 @@ def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -
         newer = changes_since(result, folder, site, root)
         if not newer:
             continue
-        effect = "are" if _stored_digest(folder, site) else "may be"
+        effect = "are" if stored_digest(folder, site) else "may be"
         detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
         problems.append(
             Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Run again with a new --out folder.")
@@ -47,10 +85,10 @@ def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -
 
 def changes_since(result: Result, folder: Folder, site: str, root: Path) -> str:
     """Describe how a site's data in `root` have changed since a completed run; "" if they have not."""
-    path = _digest_path(folder, site)
+    path = digest_path(folder, site)
     # Making up a test moves the run's end, which must not hide the changes since the digest was stored.
     since = min(_read_at(result), path.stat().st_mtime) if path.exists() else _read_at(result)
-    return DataFiles(root, folder.out).changes(since, _stored_digest(folder, site))
+    return DataFiles(root, folder.out).changes(since, stored_digest(folder, site))
 
 
 def mark_outdated_copies(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
@@ -62,15 +100,6 @@ def _with_problems(result: Result, folder: Folder, problems: list[Problem]) -> R
     if tuple(problems) == result.problems:
         return result
     return write_result(folder.out, result.model_copy(update={"problems": tuple(problems)}))
-
-
-def _stored_digest(folder: Folder, site: str) -> str:
-    path = _digest_path(folder, site)
-    return path.read_text(errors="replace") if path.exists() else ""
-
-
-def _digest_path(folder: Folder, site: str) -> Path:
-    return folder.run / "data-digests" / site
 
 
 def _read_at(result: Result) -> float:

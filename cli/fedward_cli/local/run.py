@@ -13,7 +13,7 @@ from pathlib import Path
 from fedward_cli.data.copies import check_copies
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
-from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.automatic import configure_job, has_begun
 from fedward_cli.jobs.duration import announce_duration
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.guarantees import gaps_in_guarantee
@@ -24,10 +24,11 @@ from fedward_cli.jobs.site_data import near_copies_of_program, opt_out_findings,
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.compare.baselines import add_baselines
-from fedward_cli.local.continuation import continue_run
+from fedward_cli.local.continuation import continue_run, go_on_with_changed_data
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.missing_tests import lacks_tests, unused_sites
 from fedward_cli.local.numbering import clear_false_start
+from fedward_cli.local.outdated import changed_sites, reading_data
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import check_trainer_installed
 from fedward_cli.local.running import Run
@@ -112,19 +113,24 @@ def _run(
     try:
         if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
             view.say(f"warning: {warning}")
-        job = configure_job(job, view.say, folder.out).check_local(is_new=not folder.plan.exists())
+        is_new = not has_begun(folder.out)
+        job = configure_job(job, view.say, folder.out).check_local(is_new=is_new)
         check_copies(job.data_folders().values())
         found = job.site_data
-        if not folder.plan.exists():  # a begun run goes on, with a warning
+        if is_new:  # a begun run goes on, with a warning
             check_bundle_labels(job)
             if job.job.spec.built_in_task and job.plan().only_tests:
                 found = survey_for_evaluation(job, view.say)
         with ExitStack() as after, locked(folder):
             clear_false_start(folder, job)
+            changed = changed_sites(folder, job.data_folders())
             continue_run(folder, job, view.say)
             before = _completed_before(folder)
             has_work = before is None or lacks_tests(before)
             attempt = begin(folder, job, again=has_work)
+            if before is None:
+                go_on_with_changed_data(folder, attempt.plan, changed, view.say)
+                after.enter_context(reading_data(folder, attempt.plan, job.data_folders()))
             is_reviewed = not has_work and (folder.out / WARNINGS).exists()
             cautions: list[str] = []
             if attempt.plan.model.is_built_in and not is_reviewed:

@@ -34,7 +34,7 @@ from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.held_out_sets import with_held_out_sets
 from fedward_cli.local.insight import has_synthetic_data, with_insight
 from fedward_cli.local.missing_tests import has_stored_test, lacks_tests, lasting_failures, reopen_tests
-from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, record_data
+from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, reading_data
 from fedward_cli.local.overlap import Overlap, overlap_with_ancestors
 from fedward_cli.local.overlap_warnings import record_near_copies, with_overlap
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor
@@ -158,7 +158,6 @@ class Run:
                     self.view.say(f"warning: {problem.detail}. {problem.remedy}")
                 result = await self._federate(afterwards)
                 if result.state == "Completed":
-                    await asyncio.to_thread(record_data, result, self.folder, data)
                     result = await asyncio.to_thread(mark_outdated_copies, result, self.folder, data)
             if result.state == "Completed":
                 await self._add_extras(report=report)
@@ -173,18 +172,15 @@ class Run:
             return before
         if self.testing:  # otherwise an interrupted attempt has received them, and only the result is missing
             self.view.say(f"running the missing test at {listed(self.testing)}")
-        read_at = self.started_at
         self.started_at = before.started_at
         self.is_synthetic = before.synthetic
         self.devices = before.devices
         self.lost = lasting_failures(before, self.testing)
         untested = [site for site in self.testing if not has_stored_test(before, self.folder, plan, site)]
-        result = await self._federate(afterwards)
-        if result.state == "Completed":
-            # An external site's data may have been repaired, and nothing of the result rests on the earlier ones.
-            data = {site: self.job.data_folder(site) for site in untested if plan.is_external(site)}
-            await asyncio.to_thread(record_data, result.model_copy(update={"started_at": read_at}), self.folder, data)
-        return result
+        # An external site's data may have been repaired, and nothing of the result rests on the earlier ones.
+        data = {site: self.job.data_folder(site) for site in untested if plan.is_external(site)}
+        with reading_data(self.folder, plan, data):
+            return await self._federate(afterwards)
 
     def _announce(self) -> None:
         plan, say = self.attempt.plan, self.view.say

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_cli.data.copies import Origin, check_copies, origin_of_new_copy, outdated_copy
+from fedward_cli.data.changes import DataFiles
+from fedward_cli.data.copies import Origin, check_copies, note_moved_source, origin_of_new_copy, outdated_copy
 from fedward_cli.data.split import split_dataset
 from fedward_cli.data.staging import remove_remnants
 from fedward_cli.errors import InputError
@@ -31,6 +32,7 @@ class _Simulated(Origin):
     targets: tuple[str, ...]
     patient_pattern: str | None = None
     layout: str = "auto"
+    digest: str = ""
 
 
 def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[[str], None]) -> Request:
@@ -62,7 +64,7 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
         if record.exists() and runs_within(out):  # which were trained on copies that have been deleted
             _check_same_sites(record, wanted, out)
         say(f"dividing {source} into {count} sites in {folder}")
-        write_record(record, wanted)
+        write_record(record, wanted.model_copy(update={"digest": DataFiles(source, out.resolve()).digest()}))
         with phase("dividing"):
             divided = split_dataset(
                 source,
@@ -94,7 +96,12 @@ def source_of_sites(out: Path) -> Path | None:
 
 def _check_same_sites(record: Path, wanted: _Simulated, out: Path) -> None:
     made = parse(_Simulated, record.read_bytes(), str(record)) if record.exists() else None
-    if made is None or made.model_copy(update={"opt_outs": wanted.opt_outs}) != wanted:
+    source = Path(wanted.source)
+    if made and made.source != wanted.source and DataFiles(source, out.resolve()).are_same_as(made.digest):
+        made = made.model_copy(update={"source": wanted.source})
+        note_moved_source(out / SIMULATED_SITES, source)
+        write_record(record, made)
+    if made is None or made.model_copy(update={"opt_outs": wanted.opt_outs, "digest": ""}) != wanted:
         raise InputError(f"{out}: has sites from another dataset, number, target or pattern; choose another --out")
     if made.opt_outs != wanted.opt_outs:
         raise outdated_copy(out / SIMULATED_SITES, made)

@@ -9,6 +9,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
 
 _UNUSED_S = 30 * 86_400
@@ -46,6 +47,26 @@ def prepare_file(root: Path) -> Path | None:
                 note.write_bytes(bytes(_resolved(root)))
             return folder / _DATABASE
     return None
+
+
+def file_of_digests(root: Path) -> Path | None:
+    """Return the file that remembers the digests of a dataset's files; None if it gets none.
+
+    Those of datasets that have not been used for 30 days are deleted.
+    """
+    records = _records()
+    if records is None or record_folder(root) is None:
+        return None
+    for path in _listed(records / FILE_DIGESTS, "*"):
+        with suppress(OSError):
+            if time.time() - path.stat().st_mtime > _UNUSED_S:
+                path.unlink()
+    try:
+        status = root.stat()
+    except OSError:
+        return None
+    # A folder keeps these numbers when it is moved within its file system.
+    return records / FILE_DIGESTS / f"{status.st_dev}-{status.st_ino}"
 
 
 def _is_large(root: Path) -> bool:

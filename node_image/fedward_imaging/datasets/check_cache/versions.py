@@ -6,7 +6,6 @@ import hashlib
 import importlib.metadata
 import os
 import re
-import time
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -16,11 +15,9 @@ from PIL import ImageFile
 import fedward_imaging
 from fedward_imaging.io.formats import DETACHED, ending_of
 from fedward_imaging.io.reading import companions
+from fedward_protocol.datasets.file_digests import await_next_tick
 
 _PACKAGES = ("fedward", "imagecodecs", "nibabel", "numpy", "pillow", "pynrrd", "scipy", "simpleitk", "tifffile")
-_TICK_S = 0.02
-_COARSE_TICK_S = 2.0
-"""The resolution of a file's times: usually, and on a file system that stores whole seconds."""
 _HEADER_BYTES = 1 << 16
 _NAMES_DATA_FILE = re.compile(rb"(?im)^(?:ElementDataFile *=(?! *LOCAL\s)|data ?file:)")
 
@@ -44,7 +41,7 @@ def file_version(image: Path) -> bytes | None:
         found = [each.stat() for each in files]
     except OSError:
         return None
-    _await_next_tick(max(each.st_ctime_ns for each in found))
+    await_next_tick(max(each.st_ctime_ns for each in found))
     # A copy can set back the time of modification, but not that of the last change. Renaming a folder or redirecting a
     # link changes neither, but leads to another inode.
     return digest_of([(each.st_ino, each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in found])
@@ -56,14 +53,6 @@ def _has_voxels_elsewhere(image: Path) -> bool:
         return ending in DETACHED or ending.startswith(".ome.")
     with image.open("rb") as file:
         return _NAMES_DATA_FILE.search(file.read(_HEADER_BYTES)) is not None
-
-
-def _await_next_tick(changed_ns: int) -> None:
-    """Wait until a further change would give a file that has just been written another time."""
-    tick_s = _TICK_S if changed_ns % 10**9 else _COARSE_TICK_S
-    age_s = (time.time_ns() - changed_ns) / 1e9
-    if abs(age_s) < tick_s:
-        time.sleep(tick_s - age_s)
 
 
 def reader_version() -> bytes:
