@@ -10,7 +10,7 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import (
@@ -66,30 +66,41 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
         return replace(folder, cases=cases, sources=sources, columns=_columns(folder, []))
     try:
         found = _find(folder, description, files)
-        followed, has_open_folds = _choose_folds([each for each in found if not each.doubt], description)
+        followed, has_open_folds = _choose_folds(_undoubted(found), description)
     except RefusedError as refused:
         return replace(folder, split_fault=(refused.reason, refused.cause, refused.remedy))
-    if not (found or has_open_folds):
+    if not found and not has_open_folds:
         return folder
+
     layout = _layout(folder, description, of_layout)
-    stated = [each for each in followed if _restricts(each, folder)]
+    stated = [source for source in followed if _restricts(source, folder)]
     deciding = stated
-    splits = _combine(folder, layout, followed) if stated else [case.side for case in folder.cases]
+    if stated:
+        splits = _combine(folder, layout, followed)
+    else:
+        splits = [case.side for case in folder.cases]
     if len(stated) > 1 and not _trained(folder, splits):
         # Folds that test every case in turn cannot all be obeyed.
-        deciding = [max(stated, key=lambda each: each.is_own)]
+        deciding = [_foremost(stated)]
         splits = _combine(folder, layout, deciding)
         has_open_folds = False  # the warning about their disagreement covers that
+
     trained = _trained(folder, splits)
-    notices = [
-        *_disagreements(folder, description, [*stated, layout], trained),
-        *_doubts(folder, description, found, splits),
-        *_flaws(folder, description, found, deciding, trained.difference(*(each.splits for each in followed))),
-        *([UNCHOSEN_FOLDS] if has_open_folds and VALIDATION not in splits else []),
-    ]
+    unlisted = set(trained)
+    for source in followed:
+        unlisted.difference_update(source.splits)
+    notices = list(folder.notices)
+    notices += _disagreements(folder, description, [*stated, layout], trained)
+    notices += _doubts(folder, description, found, splits)
+    notices += _flaws(folder, description, found, deciding, unlisted)
+    if has_open_folds and VALIDATION not in splits:
+        notices.append(UNCHOSEN_FOLDS)
+
     cases = tuple(replace(case, side=split) for case, split in zip(folder.cases, splits, strict=True))
-    folder = replace(folder, cases=cases, notices=(*folder.notices, *notices))
-    return _with_sources(folder, description, [*deciding, layout]) if deciding else folder
+    folder = replace(folder, cases=cases, notices=tuple(notices))
+    if not deciding:
+        return folder
+    return _with_sources(folder, description, [*deciding, layout])
 
 
 def with_fault_as_notice(folder: Folder) -> Folder:
@@ -108,8 +119,13 @@ def for_cross_validation(notices: Sequence[Notice], folder: Folder) -> list[Noti
 
     Advice to choose one of the dataset's own folds would take the patients of that fold out of the test.
     """
-    kept = [each for each in notices if each != UNCHOSEN_FOLDS and not each.setting.startswith('"validationFold"')]
-    has_own_folds = len(kept) < len(notices)
+    kept = []
+    has_own_folds = False
+    for notice in notices:
+        if notice == UNCHOSEN_FOLDS or notice.setting.startswith('"validationFold"'):
+            has_own_folds = True
+        else:
+            kept.append(notice)
     held_out = [case.name for case in folder.cases if case.is_labelled and case.side in HELD_OUT]
     ignoring = setting(_KEY, NO_SPLIT[0])
     if has_own_folds:
@@ -127,50 +143,110 @@ def for_cross_validation(notices: Sequence[Notice], folder: Folder) -> list[Noti
 
 
 def _find(folder: Folder, description: Description, files: Sequence[Path]) -> list[Source]:
-    root = folder.root or description.folder
+    """Return the sources in the files that "splitFrom" names, or else in all documents of the dataset."""
     if description.split_from == _FOLDERS:
         return []
+    root = folder.root or description.folder
     chosen = declared_tables(files, description, description.split_from, _KEY)
-    own = [place / SPLIT for place in (root, description.folder) if not chosen and os.path.lexists(place / SPLIT)]
-    documents = {path: read_json(path, Reason.MALFORMED) for path in own}
-    found = find_sources(folder, description, files, chosen or documents_among(root, files))
-    found = [_with_empty_lists(each, documents.get(each.paths[0])) for each in found]
-    if chosen and all(each.doubt for each in found):
-        raise invalid(f'has a "{_KEY}" that puts no case under train, val or test', "correct it, or that file")
-    column = description.columns.get("split")
-    if column and (not folder.has_masks or folder.format == PAIRS_FORMAT):
-        is_found = any(each.is_own and each.column for each in found)
-        if not (is_found or any(has_column(table, column) for table in folder.tables)):
-            raise invalid('has a "splitColumn" that no table of the scans has', "correct that name")
+    if chosen:
+        found = find_sources(folder, description, files, chosen)
+        if not _undoubted(found):
+            raise invalid(f'has a "{_KEY}" that puts no case under train, val or test', "correct it, or that file")
+    else:
+        # Read first, because the search would take a damaged split.json for a mere doubt.
+        documents = {}
+        for path in (root / SPLIT, description.folder / SPLIT):
+            if os.path.lexists(path):
+                documents[path] = read_json(path, Reason.MALFORMED)
+        found = find_sources(folder, description, files, documents_among(root, files))
+        found = [_with_empty_lists(source, documents.get(source.paths[0])) for source in found]
+    _check_split_column(folder, description, found)
     return found
+
+
+def _check_split_column(folder: Folder, description: Description, found: Sequence[Source]) -> None:
+    """Refuse a "splitColumn" that was neither found by the search, nor read together with the cases."""
+    column = description.columns.get("split")
+    if not column:
+        return
+    if folder.has_masks and folder.format != PAIRS_FORMAT:
+        # In a standard layout, the column may belong to a table that only classification reads.
+        return
+    for source in found:
+        if source.is_own and source.column:
+            return
+    for table in folder.tables:
+        if has_column(table, column):
+            return
+    raise invalid('has a "splitColumn" that no table of the scans has', "correct that name")
+
+
+def _undoubted(sources: Iterable[Source]) -> list[Source]:
+    return [source for source in sources if not source.doubt]
+
+
+def _own(sources: Iterable[Source]) -> list[Source]:
+    """Return the sources that stand in split.json or dataset.json, or that dataset.json chooses."""
+    return [source for source in sources if source.is_own]
+
+
+def _foremost(sources: Sequence[Source]) -> Source:
+    """Return the first of the dataset's own sources, or else the first of all."""
+    return max(sources, key=lambda source: source.is_own)
+
+
+def _any_is_complete(sources: Iterable[Source]) -> bool:
+    return any(source.is_complete for source in sources)
 
 
 def _with_empty_lists(source: Source, document: object) -> Source:
     """Apply the empty lists of a split.json: one for training, or one for validation if no test cases are listed."""
     if not isinstance(document, dict):
         return source
-    trains_all = document.get(VALIDATION) == [] and not source.cases_in(TEST)
-    return replace(source, trains_all=trains_all, is_complete=source.is_complete or document.get(TRAINING) == [])
+    if document.get(TRAINING) == []:
+        source = replace(source, is_complete=True)
+    if document.get(VALIDATION) == [] and not source.cases_in(TEST):
+        source = replace(source, trains_all=True)
+    return source
 
 
 def _layout(folder: Folder, description: Description, splits: Splits) -> Source:
+    """Return the splits that were read together with the cases as one more source."""
     name = folder.sources.get("split", "")
-    lists_validation = any(map(description.document.get, VALIDATION_KEYS)) or lists_folds(description)
-    is_own = folder.format in LISTED_FORMATS and DESCRIPTION in name and lists_validation and not description.split_from
-    return Source(name, (), {at: split for at, split in enumerate(splits) if split is not None}, is_own=is_own)
+    known = {position: split for position, split in enumerate(splits) if split is not None}
+    return Source(name, (), known, is_own=_is_layout_own(folder, description, name))
+
+
+def _is_layout_own(folder: Folder, description: Description, name: str) -> bool:
+    """Return whether the split of the layout, whose source is `name`, is declared in dataset.json."""
+    if description.split_from:
+        # The files that it names overrule the lists of dataset.json.
+        return False
+    if folder.format not in LISTED_FORMATS or DESCRIPTION not in name:
+        return False
+    # The Decathlon lists all labelled cases under "training", which declares no split.
+    lists_validation = any(map(description.document.get, VALIDATION_KEYS))
+    return lists_validation or lists_folds(description)
 
 
 def lists_folds(description: Description) -> bool:
     """Return whether dataset.json gives its training cases the numbers of folds."""
     entries = description.document.get("training")
-    return isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
+    if not isinstance(entries, list):
+        return False
+    return any(isinstance(entry, dict) and "fold" in entry for entry in entries)
 
 
 def _restricts(source: Source, folder: Folder) -> bool:
     """Return whether a source keeps any labelled case from training, or overrules those that do."""
+    if source.is_own:
+        return True
     unlisted = LEFT_OUT if source.is_complete else TRAINING
-    splits = {source.splits.get(at, unlisted) for at, case in enumerate(folder.cases) if case.is_labelled}
-    return source.is_own or not splits <= {TRAINING, NOT_TEST}
+    for position, case in enumerate(folder.cases):
+        split = source.splits.get(position, unlisted)
+        if case.is_labelled and split not in (TRAINING, NOT_TEST):
+            return True
+    return False
 
 
 def _choose_folds(sources: Sequence[Source], description: Description) -> tuple[list[Source], bool]:
@@ -182,36 +258,68 @@ def _choose_folds(sources: Sequence[Source], description: Description) -> tuple[
     families = defaultdict(list)
     for source in sources:
         families[source.family].append(source)
+    # The folds of dataset.json were read, and one was chosen, together with the cases.
+    has_folds = lists_folds(description)
+    is_chosen = has_folds
     kept: list[Source] = []
-    has_folds = is_chosen = lists_folds(description)
     for family in families.values():
-        are_folds = len(family) > 1 and (bool(_disputed(family)) or _only_validate(family))
+        are_folds = _are_folds(family)
         has_folds |= are_folds
-        chosen = [each for each in family if description.fold is not None and _number(each, family) == description.fold]
+        chosen = _with_number(family, description.fold)
+        # A dataset may have kept only the chosen one of its folds.
         if chosen and (are_folds or len(family) == 1):
             is_chosen = True
-            validation = dict.fromkeys(chosen[0].cases_in(VALIDATION), VALIDATION)
-            kept += [*chosen, replace(chosen[0], splits=validation, is_own=True, is_complete=False)]
+            kept += [*chosen, _as_own_validation(chosen[0])]
         elif are_folds:
-            kept += [_without_validation(each) for each in family if each.cases_in(TEST)]
+            kept += [_without_validation(fold) for fold in family if fold.cases_in(TEST)]
         else:
             kept += family
-    if description.fold is not None and not is_chosen:
-        if has_folds:
-            raise invalid('has a "validationFold" that no case belongs to', "choose another")
-        raise invalid('has a "validationFold", but there are no folds', "put splits_final.json beside it")
-    return kept, has_folds and description.fold is None
+
+    if description.fold is None:
+        return kept, has_folds
+    if is_chosen:
+        return kept, False
+    if has_folds:
+        raise invalid('has a "validationFold" that no case belongs to', "choose another")
+    raise invalid('has a "validationFold", but there are no folds', "put splits_final.json beside it")
 
 
-def _only_validate(family: Sequence[Source]) -> bool:
-    return all(set(each.splits.values()) == {VALIDATION} and "fold" in str(each.paths).lower() for each in family)
+def _are_folds(family: Sequence[Source]) -> bool:
+    """Return whether sources that differ only in a number are folds, and not the parts of one split."""
+    if len(family) < 2:
+        return False
+    if _disputed(family):
+        return True
+    # Folds that list only their validation cases never contradict each other.
+    for source in family:
+        if set(source.splits.values()) != {VALIDATION}:
+            return False
+        if "fold" not in str(source.paths).lower():
+            return False
+    return True
+
+
+def _with_number(family: Sequence[Source], number: int | None) -> list[Source]:
+    if number is None:
+        return []
+    return [source for source in family if _number(source, family) == number]
 
 
 def _number(source: Source, family: Sequence[Source]) -> int | None:
     """Return the last number in which a fold's name differs from those of the others."""
-    numbers = zip(*(re.findall(r"\d+", each.group) for each in [source, *family]), strict=True)
-    differing = [each[0] for each in numbers if len(set(each)) > 1 or len(family) == 1]
-    return int(differing[-1]) if differing else None
+    numbers = [re.findall(r"\d+", fold.group) for fold in [source, *family]]
+    last = None
+    for own, *others in zip(*numbers, strict=True):
+        # A single fold has no other to differ from.
+        if len(family) == 1 or set(others) != {own}:
+            last = int(own)
+    return last
+
+
+def _as_own_validation(fold: Source) -> Source:
+    """Return the validation cases of the fold that dataset.json chooses, which overrule other sources."""
+    validation = dict.fromkeys(fold.cases_in(VALIDATION), VALIDATION)
+    return replace(fold, splits=validation, is_own=True, is_complete=False)
 
 
 def _without_validation(fold: Source) -> Source:
@@ -219,115 +327,227 @@ def _without_validation(fold: Source) -> Source:
 
 
 def _votes(sources: Iterable[Source]) -> dict[int, set[str]]:
-    """Return the splits that the sources give each case. One without validation cases leaves their choice to others."""
+    """Return the splits that the sources give each case."""
     votes = defaultdict(set)
     for source in sources:
         validates = VALIDATION in source.splits.values()
         for position, split in source.splits.items():
-            votes[position].add(NOT_TEST if split == TRAINING and not validates else split)
+            if split == TRAINING and not validates:
+                # A source without validation cases leaves their choice among its training cases to others.
+                votes[position].add(NOT_TEST)
+            else:
+                votes[position].add(split)
     return dict(votes)
 
 
 def _disputed(sources: Sequence[Source]) -> set[int]:
-    votes = _votes(sources).items()
-    return {position for position, own in votes if len(own - {LEFT_OUT, LEFT_OUT if TEST in own else NOT_TEST}) > 1}
+    """Return the cases that the sources put into different splits."""
+    disputed = set()
+    for position, votes in _votes(sources).items():
+        # A source that leaves a case out contradicts nobody.
+        splits = votes - {LEFT_OUT}
+        if TEST not in splits:
+            # "Not test" agrees both with training and with validation.
+            splits.discard(NOT_TEST)
+        if len(splits) > 1:
+            disputed.add(position)
+    return disputed
+
+
+@dataclass(frozen=True, slots=True)
+class _Votes:
+    """The splits that all followed sources give each case, by its position.
+
+    Attributes:
+        own: Those of split.json and dataset.json.
+        others: Those of any other source.
+        is_closed: split.json or dataset.json lists all training cases.
+    """
+
+    own: Mapping[int, set[str]]
+    others: Mapping[int, set[str]]
+    is_closed: bool
+
+    def counted(self, position: int) -> set[str]:
+        """Return the votes on a case that are not overruled."""
+        own = self.own.get(position)
+        others = self.others.get(position, set())
+        if own == {NOT_TEST} and VALIDATION in others:
+            # The declaration left open who validates.
+            return {VALIDATION}
+        if own:
+            return own
+        if self.is_closed:
+            # The declaration omits this case, so another source can at most have it tested.
+            return others & {TEST}
+        return others
 
 
 def _combine(folder: Folder, layout: Source, stated: Sequence[Source]) -> Splits:
-    own = _votes(each for each in [*stated, layout] if each.is_own)
-    others = _votes(each for each in [*stated, layout] if not each.is_own)
-    is_closed = any(each.is_own and each.is_complete for each in stated)
-    unlisted = None
-    if any(each.is_complete for each in stated):
-        unlisted = LEFT_OUT
-    elif any(each.column is None and each.cases_in(VALIDATION) for each in stated):
-        unlisted = TRAINING
+    """Return the split of each case, which is the strictest of those that the counted sources give it."""
+    sources = [*stated, layout]
+    others = [source for source in sources if not source.is_own]
+    votes = _Votes(_votes(_own(sources)), _votes(others), is_closed=_any_is_complete(_own(stated)))
+    unlisted = _split_of_unlisted(stated)
+    splits = []
+    for position in range(len(folder.cases)):
+        splits.append(min(votes.counted(position), key=_STRICTEST_FIRST.index, default=unlisted))
 
-    def split_of(position: int) -> str | None:
-        votes = others.get(position, set())
-        if position in own:
-            votes = own[position] | (votes & {VALIDATION} if own[position] == {NOT_TEST} else set())
-        elif is_closed:
-            votes = votes & {TEST}
-        return min(votes, key=_STRICTEST_FIRST.index, default=unlisted)
-
-    splits = list(map(split_of, range(len(folder.cases))))
-    training = TRAINING if VALIDATION in splits or any(each.trains_all for each in stated) else None
+    if VALIDATION in splits or any(source.trains_all for source in stated):
+        training = TRAINING
+    else:
+        # Nobody validates yet, so a job draws its validation patients from the training cases.
+        training = None
     return [training if split in (TRAINING, NOT_TEST) else split for split in splits]
 
 
+def _split_of_unlisted(sources: Sequence[Source]) -> str | None:
+    """Return the split of a case that no source names, or None if a job draws it."""
+    if _any_is_complete(sources):
+        return LEFT_OUT
+    for source in sources:
+        if source.column is None and source.cases_in(VALIDATION):
+            # A list of the validation cases means that all others train. An empty cell of a column says nothing.
+            return TRAINING
+    return None
+
+
 def _trained(folder: Folder, splits: Splits) -> set[int]:
-    return {at for at, case in enumerate(folder.cases) if case.is_labelled and splits[at] in (TRAINING, None)}
+    """Return the cases that a job may train on."""
+    trained = set()
+    for position, case in enumerate(folder.cases):
+        if case.is_labelled and splits[position] in (TRAINING, None):
+            trained.add(position)
+    return trained
+
+
+def _paths(sources: Iterable[Source]) -> list[Path]:
+    paths: list[Path] = []
+    for source in sources:
+        paths += source.paths
+    return list(dict.fromkeys(paths))
 
 
 def _names(description: Description, sources: Iterable[Source]) -> list[str]:
-    return list(dict.fromkeys(declared_name(path, description) for each in sources for path in each.paths))
+    return [declared_name(path, description) for path in _paths(sources)]
+
+
+def _is_one_of_several_columns(source: Source, sources: Iterable[Source]) -> bool:
+    """Return whether a source shares its table with another, so that naming the file would not choose it."""
+    if not source.column:
+        return False
+    return sum(other.paths == source.paths for other in sources) > 1
 
 
 def _disagreements(
     folder: Folder, description: Description, sources: Sequence[Source], trained: set[int]
 ) -> Iterator[Notice]:
+    """Warn about the cases that several sources, or the lists of one, put into different splits."""
     if description.split_from:
-        sources = [each for each in sources if each.is_own]
-    disputed = _disputed(sources).union(*(each.contradicted for each in sources))
-    involved = [each for each in sources if each.paths and not disputed.isdisjoint(each.splits)]
+        # The user has already chosen among the sources.
+        sources = _own(sources)
+    disputed = _disputed(sources)
+    for source in sources:
+        disputed |= source.contradicted
+    # The layout has no file that the remedy could name.
+    involved = [source for source in sources if source.paths and not disputed.isdisjoint(source.splits)]
     if not involved:
         return
-    outcome = "none of them is trained on"
     if disputed & trained:
         outcome = "some of them are trained on, although one list holds them out"
-    first = max(involved, key=lambda each: each.is_own)
-    line = setting(_KEY, _names(description, [first]))
-    if first.column and sum(each.paths == first.paths for each in involved) > 1:
-        line = setting("splitColumn", first.column)
-    folds = list({each.group: each for each in involved if each.family == first.family}.values())
-    if len(folds) > 1:
-        line = setting("validationFold", _number(first, folds))
-    remedy = "Correct the lists, or choose one source in dataset.json, such as:"
+    else:
+        outcome = "none of them is trained on"
+    first = _foremost(involved)
     if first.contradicted:
-        remedy, line = "Keep each case in one list of:", listed(_names(description, [first]))
+        remedy = "Keep each case in one list of:"
+        line = listed(_names(description, [first]))
+    else:
+        remedy = "Correct the lists, or choose one source in dataset.json, such as:"
+        line = _line_that_chooses(first, involved, description)
     names = tuple(folder.cases[position].name for position in sorted(disputed))
     message = f"the dataset puts cases into different splits, and {outcome}"
     yield Notice(NoticeCode.SPLIT_NOT_APPLIED, len(names), message, remedy, names, line)
 
 
+def _line_that_chooses(source: Source, rivals: Sequence[Source], description: Description) -> str:
+    """Return the line of dataset.json that follows one source among its `rivals`, which include it."""
+    folds = {rival.group: rival for rival in rivals if rival.family == source.family}
+    if len(folds) > 1:
+        return setting("validationFold", _number(source, list(folds.values())))
+    if _is_one_of_several_columns(source, rivals):
+        return setting("splitColumn", source.column)
+    return setting(_KEY, _names(description, [source]))
+
+
 def _choice(folder: Folder, description: Description, found: Iterable[Source], *added: Source) -> str:
     """Return the line of dataset.json that follows the plain sources among `found`, and those that are `added`."""
-    plain = [each for each in found if not each.doubt and _restricts(each, folder)]
+    plain = [source for source in _undoubted(found) if _restricts(source, folder)]
     return setting(_KEY, _names(description, [*plain, *added]) or _FOLDERS[0])
 
 
 def _doubts(folder: Folder, description: Description, found: Sequence[Source], splits: Splits) -> Iterator[Notice]:
     """Warn about the files that are not followed, unless the split that is followed makes up for them."""
     trained = _trained(folder, splits)
-
-    def matters(source: Source) -> bool:
-        if source.splits:
-            omits = source.is_complete and not trained <= source.splits.keys()
-            scores_more = any(
-                folder.cases[at].is_labelled and splits[at] not in HELD_OUT for at in source.cases_in(*HELD_OUT)
-            )
-            return omits or scores_more or not trained.isdisjoint(source.cases_in(LEFT_OUT))
-        wanted = set(source.absent.values()).intersection(HELD_OUT)
-        return source.is_own or (not wanted.issubset(splits) if wanted else set(HELD_OUT).isdisjoint(splits))
-
     reported: set[Path] = set()
+    # A file gets one warning, and the doubts that a line of dataset.json can settle come first.
     for doubt in reversed(Doubt):
-        if suspects := [each for each in found if each.doubt is doubt and {*each.paths} - reported and matters(each)]:
-            reported.update(*(each.paths for each in suspects))
-            names = _names(description, suspects)
-            place = "a table's column" if all(each.column for each in suspects) else "a file"
-            message = f"{place} that looks like a split {doubt}, and is not followed"
-            remedy = f"If it is the split, list its cases in a {SPLIT}. Otherwise add the last line to dataset.json:"
-            line = listed(names)
-            ignoring = _choice(folder, description, found)
-            if doubt in (Doubt.OTHER_PURPOSE, Doubt.NOT_PLAIN):
-                remedy = "Add the first line to dataset.json if it is the split, or the second if it is not:"
-                line = _choice(folder, description, found, *suspects)
-                first = suspects[0]
-                if first.column and sum(each.paths == first.paths for each in found) > 1:
-                    line = setting("splitColumn", first.column)
-            yield Notice(NoticeCode.SPLIT_NOT_APPLIED, len(names), message, remedy, setting=f"{line}\n{ignoring}")
+        suspects = []
+        for source in found:
+            if source.doubt is not doubt or reported.issuperset(source.paths):
+                continue
+            if _would_matter(source, folder, splits, trained):
+                suspects.append(source)
+        if suspects:
+            reported.update(_paths(suspects))
+            yield _doubt_notice(folder, description, found, suspects)
+
+
+def _would_matter(source: Source, folder: Folder, splits: Splits, trained: set[int]) -> bool:
+    """Return whether following a doubtful source could change who trains, or who is scored."""
+    if not source.splits:
+        return _may_hold_missing_split(source, splits)
+    if source.is_complete and not trained <= source.splits.keys():
+        # Cases that it omits are trained on.
+        return True
+    if not trained.isdisjoint(source.cases_in(LEFT_OUT)):
+        return True
+    for position in source.cases_in(*HELD_OUT):
+        if folder.cases[position].is_labelled and splits[position] not in HELD_OUT:
+            return True
+    return False
+
+
+def _may_hold_missing_split(source: Source, splits: Splits) -> bool:
+    """Return whether a source that names no case may be meant to hold out cases which no other source does."""
+    if source.is_own:
+        return True
+    promised = set(source.absent.values()).intersection(HELD_OUT)
+    if promised:
+        return not promised.issubset(splits)
+    # Nothing shows which split it holds, so any held-out case makes up for it.
+    return set(HELD_OUT).isdisjoint(splits)
+
+
+def _doubt_notice(
+    folder: Folder, description: Description, found: Sequence[Source], suspects: Sequence[Source]
+) -> Notice:
+    """Return the warning about sources that share one doubt."""
+    first = suspects[0]
+    names = _names(description, suspects)
+    place = "a table's column" if all(source.column for source in suspects) else "a file"
+    message = f"{place} that looks like a split {first.doubt}, and is not followed"
+    if first.doubt in (Doubt.OTHER_PURPOSE, Doubt.NOT_PLAIN):
+        # These can be followed as they are.
+        remedy = "Add the first line to dataset.json if it is the split, or the second if it is not:"
+        if _is_one_of_several_columns(first, found):
+            line = setting("splitColumn", first.column)
+        else:
+            line = _choice(folder, description, found, *suspects)
+    else:
+        remedy = f"If it is the split, list its cases in a {SPLIT}. Otherwise add the last line to dataset.json:"
+        line = listed(names)
+    ignoring = _choice(folder, description, found)
+    return Notice(NoticeCode.SPLIT_NOT_APPLIED, len(names), message, remedy, setting=f"{line}\n{ignoring}")
 
 
 def _flaws(
@@ -335,12 +555,11 @@ def _flaws(
 ) -> Iterator[Notice]:
     """Warn about followed sources that join cohorts, or that may mean to hold out the `unlisted` training cases."""
     for source in deciding:
-        names = [name for name, split in source.absent.items() if split in HELD_OUT]
-        names += (name for name, cases in source.unplaced.items() if cases & unlisted)
-        if names and unlisted:
+        names = _unplaced_names(source, unlisted)
+        if names:
             message = "the split has names that could not be placed, while cases that it does not list are trained on"
             remedy = "List each case in full, one on a line. To ignore the file, add the last line to dataset.json:"
-            ignoring = _choice(folder, description, [each for each in found if each.paths != source.paths])
+            ignoring = _choice(folder, description, [other for other in found if other.paths != source.paths])
             lines = f"{listed(_names(description, [source]))}: {listed(names, 3)}\n{ignoring}"
             yield Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy, setting=lines)
             return
@@ -350,23 +569,59 @@ def _flaws(
             yield Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy, setting=_choice(folder, description, found))
 
 
+def _unplaced_names(source: Source, unlisted: set[int]) -> list[str]:
+    """Return the names in a source that may be meant to hold out some of the `unlisted` training cases."""
+    if not unlisted:
+        return []
+    names = []
+    for name, split in source.absent.items():
+        if split in HELD_OUT:
+            names.append(name)
+    for name, cases in source.unplaced.items():
+        if cases & unlisted:
+            names.append(name)
+    return names
+
+
 def _with_sources(folder: Folder, description: Description, sources: Sequence[Source]) -> Folder:
     """Record the sources that decide on any case, for the check to show."""
-    settled = {at for each in sources if each.is_own for at in each.cases_in(*HELD_OUT)}
-    is_closed = any(each.is_own and each.is_complete for each in sources)
-
-    def decides(source: Source) -> bool:
-        holds_out = any(folder.cases[at].side == source.splits[at] for at in source.cases_in(*HELD_OUT) - settled)
-        return source.is_own or holds_out or (bool(source.paths) and not is_closed)
-
-    followed = list(filter(decides, sources))
-    text = listed([*_names(description, followed), *(each.group for each in followed if not each.paths)])
-    if absent := {name for each in followed for name in each.absent}:
+    followed = _deciding(folder, sources)
+    names = _names(description, followed)
+    absent: set[str] = set()
+    headings = []
+    for source in followed:
+        absent.update(source.absent)
+        if not source.paths:
+            # The layout has a name instead, such as "the folders".
+            names.append(source.group)
+        if source.column and folder.table in source.paths:
+            headings.append(source.column)
+    text = listed(names)
+    if absent:
         text += f" (listed, but not in the folder: {len(absent)})"
-    paths = tuple(dict.fromkeys(path for each in followed for path in each.paths))
-    if headings := [each.column for each in followed if each.column and folder.table in each.paths]:
+    if headings:
         folder = replace(folder, columns=_columns(folder, [*folder.columns.get("split", ()), *headings]))
-    return replace(folder, split_files=paths, absent_names=tuple(sorted(absent))).with_source("split", text)
+    folder = replace(folder, split_files=tuple(_paths(followed)), absent_names=tuple(sorted(absent)))
+    return folder.with_source("split", text)
+
+
+def _deciding(folder: Folder, sources: Sequence[Source]) -> list[Source]:
+    """Return the sources that split.json and dataset.json do not overrule entirely."""
+    own = _own(sources)
+    is_closed = _any_is_complete(own)
+    settled: set[int] = set()
+    for source in own:
+        settled |= source.cases_in(*HELD_OUT)
+    deciding = []
+    for source in sources:
+        further = source.cases_in(*HELD_OUT) - settled
+        holds_out_more = any(folder.cases[position].side == source.splits[position] for position in further)
+        if source.is_own or holds_out_more:
+            deciding.append(source)
+        elif source.paths and not is_closed:
+            # It may still decide who trains.
+            deciding.append(source)
+    return deciding
 
 
 def _columns(folder: Folder, followed: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
