@@ -8,10 +8,11 @@ import json
 import re
 import tomllib
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -52,6 +53,7 @@ _MAX_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
 _FIRST_LINES = 60
 _BULLET = re.compile(r"^\s*([-*•]+|\d+[.)]\s)")
+_FILE_ENDING = re.compile(r"\.[A-Za-z]\w+\W?$")
 _KEY = re.compile(r"""(?:^([ \t-]*)|[{,][ \t]*)["']?(\w[\w -]{0,40}?)["']?[ \t]*(?::(?![\\/])|=)""", re.MULTILINE)
 
 
@@ -76,13 +78,17 @@ class Block:
 def format_of(path: Path) -> str:
     """Return a file's ending in lower case, which is .csv for split.csv.gz. A list such as ids.test has none."""
     _, dot, ending = path.name.lower().removesuffix(".gz").rpartition(".")
-    return dot + ending if dot and not split_named(ending) else ""
+    if not dot or split_named(ending):
+        return ""
+    return dot + ending
 
 
 def title_of(path: Path) -> str:
     """Return a file's name without its ending."""
     name = path.name.removesuffix(".gz")
-    return name.rsplit(".", 1)[0] if format_of(path) else name
+    if not format_of(path):
+        return name
+    return name.rsplit(".", 1)[0]
 
 
 def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
@@ -94,9 +100,12 @@ def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
     ending = format_of(path)
     try:
         if ending == ".xlsx":
-            sheets = read_titled_sheets(path).items()
-            return [Block((title,), [list(map(_cell, cells)) for _, cells in sheet]) for title, sheet in sheets]
-        text = _content(path).decode("latin-1") if ending in _PICKLES else read_plain_text(path)
+            return _in_workbook(path)
+        if ending in _PICKLES:
+            # Latin-1 keeps every byte, and lets the clue be searched for as in any text.
+            text = _content(path).decode("latin-1")
+        else:
+            text = read_plain_text(path)
         if clue and not clue.search(text.lower()):
             return []
         if ending in _PICKLES:
@@ -117,26 +126,56 @@ def read_plain_text(path: Path) -> str:
 
 def _content(path: Path) -> bytes:
     ending = format_of(path)
+    if ending not in READABLE_ENDINGS:
+        raise UnreadableError
     limit = _MAX_PICKLED_BYTES if ending in _PICKLES else _MAX_BYTES
-    with suppress(OSError, EOFError, zlib.error):
-        if ending in READABLE_ENDINGS and path.is_file() and path.stat().st_size <= limit:
-            with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
-                content = file.read(_FIRST_BYTES)
-                if not ending and b"\0" in content:  # DICOM files often have no ending
-                    raise UnreadableError
-                content += file.read(limit)
-            if len(content) <= limit:
-                return content
-    raise UnreadableError
+    try:
+        if not path.is_file() or path.stat().st_size > limit:
+            raise UnreadableError
+        with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
+            content = file.read(_FIRST_BYTES)
+            if not ending and b"\0" in content:
+                # DICOM files often have no ending.
+                raise UnreadableError
+            content += file.read(limit)
+    except (OSError, EOFError, zlib.error) as error:
+        raise UnreadableError from error
+    if len(content) > limit:
+        # A compressed file shows its size only now.
+        raise UnreadableError
+    return content
+
+
+def _in_workbook(path: Path) -> list[Block]:
+    blocks = []
+    for title, sheet in read_titled_sheets(path).items():
+        rows = [list(map(_cell, cells)) for _, cells in sheet]
+        blocks.append(Block((title,), rows))
+    return blocks
 
 
 def _in_text(text: str, ending: str) -> list[Block]:
+    """Return the blocks of a text by the first reading that fits: a parser's, by keys, or by headings."""
     lines = [line for line in text.splitlines() if line.strip()]
+    parsed = _by_parser(text, lines, ending)
+    if parsed is not None:
+        return parsed
+    if ending in _TABLES:
+        return list(_under_headings(lines, is_table=True))
+    blocks = list(_under_keys("\n".join(lines)))
+    for block in blocks:
+        if any(map(plain_split_of, block.keys)):
+            return blocks
+    return list(_under_headings(lines, is_table=False))
+
+
+def _by_parser(text: str, lines: Sequence[str], ending: str) -> list[Block] | None:
+    """Return the blocks of JSON, JSON Lines, TOML or YAML, or None if the text is none of these."""
     if text.lstrip().startswith(("{", "[")):
         with suppress(ValueError):
             return list(_in_document(json.loads(text)))
         with suppress(ValueError):
-            return list(_in_document([json.loads(line) for line in lines]))
+            return list(_in_document(list(map(json.loads, lines))))
     if ending == ".toml":
         with suppress(tomllib.TOMLDecodeError):
             return list(_in_document(tomllib.loads(text)))
@@ -146,84 +185,144 @@ def _in_text(text: str, ending: str) -> list[Block]:
 
         with suppress(yaml.YAMLError):
             return list(_in_document(yaml.load(text, yaml.BaseLoader)))  # noqa: S506 - it builds texts, and keeps 007
-    if ending not in _TABLES:
-        blocks = list(_under_keys("\n".join(lines)))
-        if any(plain_split_of(key) for block in blocks for key in block.keys):
-            return blocks
-    return list(_under_headings(lines, is_table=ending in _TABLES))
+    return None
 
 
 def _in_document(value: Any, keys: tuple[str, ...] = ()) -> Iterator[Block]:
     if isinstance(value, dict):
         yield from _in_mapping(value, keys)
-    elif not isinstance(value, list) or not value:
-        return
-    elif any(map(_has_lists, value)):
-        for number, fold in enumerate(value):
+    elif isinstance(value, list) and value:
+        yield from _in_list(value, keys)
+
+
+def _in_list(items: Sequence[Any], keys: tuple[str, ...]) -> Iterator[Block]:
+    if any(map(_has_lists, items)):
+        # Each item is a whole split, as in nnU-Net's splits_final.json.
+        for number, fold in enumerate(items):
             yield from _in_document(fold, (*keys, f"fold {number}"))
-    elif any(isinstance(each, dict) for each in value):
-        yield _of_records(keys, [each if isinstance(each, dict) else {"image": each} for each in value])
+    elif any(isinstance(item, dict) for item in items):
+        yield _of_records(keys, list(map(_as_record, items)))
     else:
-        yield Block(keys, [list(map(_text, each)) if isinstance(each, list) else [_text(each)] for each in value], ())
+        yield Block(keys, list(map(_as_row, items)), ())
+
+
+def _as_record(item: Any) -> Mapping[str, Any]:
+    if isinstance(item, dict):
+        return item
+    return {"image": item}
+
+
+def _as_row(item: Any) -> Cells:
+    if isinstance(item, list):
+        return list(map(_text, item))
+    return [_text(item)]
 
 
 def _in_mapping(mapping: Mapping[str, Any], keys: tuple[str, ...]) -> Iterator[Block]:
-    if mapping.keys() >= {"images", "annotations"}:  # COCO's annotations refer to its images by number
+    if mapping.keys() >= {"images", "annotations"}:
+        # COCO's annotations refer to its images by number.
         mapping = {"images": mapping["images"]}
-    values = mapping.values()
-    are_records = all(isinstance(each, dict) for each in values) and not _has_lists(mapping)
+    are_records = _are_records(mapping)
     if are_records:
-        yield _of_records(keys, [{"key_id": key, **each} for key, each in mapping.items()])
+        yield _of_records(keys, [{"key_id": key, **record} for key, record in mapping.items()])
     elif not _is_nested(mapping):
-        yield Block(keys, [[key, _text(each)] for key, each in mapping.items()], ())
-    for key, each in mapping.items():
-        is_name = isinstance(each, str) and plain_split_of(key) and not re.search(r"\d", key)
-        if not are_records or _is_nested(each):
-            yield from _in_document(_names_in(each) if is_name else each, (*keys, key))
+        # A mapping such as {"case_1": "train"} is a table of two columns.
+        yield Block(keys, [[key, _text(value)] for key, value in mapping.items()], ())
+    for key, value in mapping.items():
+        if are_records and not _is_nested(value):
+            # Its row already holds all of this record.
+            continue
+        if isinstance(value, str) and _is_key_of_split(key):
+            # One text may list several names, as in {"test": "a, b"}.
+            yield from _in_document(_names_in(value), (*keys, key))
+        else:
+            yield from _in_document(value, (*keys, key))
+
+
+def _are_records(mapping: Mapping[str, Any]) -> bool:
+    """Return whether a mapping has a record for each case, as {"case_1": {"split": "train"}} has."""
+    if not all(isinstance(value, dict) for value in mapping.values()):
+        return False
+    return not _has_lists(mapping)
+
+
+def _is_key_of_split(key: str) -> bool:
+    if re.search(r"\d", key):
+        # A key such as test_7 is the name of a case.
+        return False
+    return bool(plain_split_of(key))
 
 
 def _is_nested(value: Any) -> bool:
-    return isinstance(value, dict) and any(isinstance(each, dict | list) for each in value.values())
+    if not isinstance(value, dict):
+        return False
+    return any(isinstance(inner, dict | list) for inner in value.values())
 
 
 def _has_lists(value: Any) -> bool:
     """Return whether a JSON value is an object with a list under a key such as "train", at any depth."""
     if not isinstance(value, dict):
         return False
-    return any(split_of(key) or _has_lists(each) for key, each in value.items() if isinstance(each, dict | list))
+    for key, inner in value.items():
+        if not isinstance(inner, dict | list):
+            continue
+        if split_of(key) or _has_lists(inner):
+            return True
+    return False
 
 
 def _of_records(keys: tuple[str, ...], records: Sequence[Mapping[str, Any]]) -> Block:
     records = list(map(_with_inner_splits, records))
-    header = list(dict.fromkeys(key for record in records[:_FIRST_LINES] for key in record))
-    return Block(keys, [[_text(record.get(key)) for key in header] for record in records], header)
+    header = list(dict.fromkeys(chain.from_iterable(records[:_FIRST_LINES])))
+    rows = []
+    for record in records:
+        rows.append([_text(record.get(key)) for key in header])
+    return Block(keys, rows, header)
 
 
 def _with_inner_splits(record: Mapping[str, Any]) -> Mapping[str, Any]:
     """Add the fields that name a split one level further down, as in {"meta": {"subset": "test"}}."""
-    inner = (field for each in record.values() if isinstance(each, dict) for field in each.items())
-    return {**{key: value for key, value in inner if isinstance(value, str) and split_named(value)}, **record}
+    added = {}
+    for inner in record.values():
+        if not isinstance(inner, dict):
+            continue
+        for key, value in inner.items():
+            if isinstance(value, str) and split_named(value):
+                added[key] = value
+    return {**added, **record}
 
 
 def _text(value: Any) -> str:
-    if isinstance(value, list):  # the channels of one scan
+    if value is None or isinstance(value, dict):
+        return ""
+    if isinstance(value, list):
+        # These are the channels of one scan, and the first is enough to name it.
         return _text(value[0]) if value else ""
-    return "" if value is None or isinstance(value, dict) else without_decimals(str(value).strip())
+    return without_decimals(str(value).strip())
 
 
 def _under_keys(text: str) -> Iterator[Block]:
     """Yield the lists of a text such as "test: a, b". That covers simple YAML, and JSON with a mistake."""
-    _, *parts = _KEY.split(re.sub(r"(?m)(^|\s)(#|// ).*", "", text))
-    outer: list[tuple[int, str]] = []
-    lists: dict[tuple[str, ...], list[Cells]] = {}
+    without_comments = re.sub(r"(?m)(^|\s)(#|// ).*", "", text)
+    _, *parts = _KEY.split(without_comments)
+    open_keys: dict[int, str] = {}
+    lists: dict[tuple[str, ...], list[Cells]] = defaultdict(list)
     for indent, key, value in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
-        depth = len(indent) if indent is not None else max((level for level, _ in outer), default=0)
-        outer = [*((level, name) for level, name in outer if level < depth), (depth, key)]
-        lists.setdefault(tuple(name for _, name in outer), []).extend([name] for name in _names_in(value))
-    yield from (Block(keys, rows, ()) for keys, rows in lists.items() if rows)
+        if indent is None:
+            # A key within a line, as in {train: a, test: b}, is as deep as the one before it.
+            depth = max(open_keys, default=0)
+        else:
+            depth = len(indent)
+        open_keys = {level: name for level, name in open_keys.items() if level < depth}
+        open_keys[depth] = key
+        lists[tuple(open_keys.values())] += [[name] for name in _names_in(value)]
+    for keys, rows in lists.items():
+        if rows:
+            yield Block(keys, rows, ())
 
 
 def _are_alike(names: Sequence[str]) -> bool:
+    """Return whether names differ only in their numbers."""
     return len({re.sub(r"\d+", "0", name) for name in names if name}) == 1
 
 
@@ -231,52 +330,119 @@ def _names_in(text: str) -> list[str]:
     """Return the names in the text after a key; none if it is a count, such as "12 images"."""
     if re.fullmatch(r"\s*\d[\d.]*(,?\s*|\s*%.*| +[(a-zA-Z].*)", text.partition("\n")[0]):
         return []
-    parts = re.split(r"[,;\s]" if _are_alike(text.split()) else r"[,;\n]", text)
-    return [name for each in parts if (name := each.strip("\"'[]{}-* \t"))]
+    if _are_alike(text.split()):
+        parts = re.split(r"[,;\s]", text)
+    else:
+        # The spaces may belong to names, such as "Patient 7".
+        parts = re.split(r"[,;\n]", text)
+    names = [part.strip("\"'[]{}-* \t") for part in parts]
+    return list(filter(None, names))
 
 
 def _under_headings(lines: Sequence[str], *, is_table: bool) -> Iterator[Block]:
     """Yield the rows of a text, divided at lines such as "[test]" or "# Validation"."""
-    sections: list[tuple[tuple[str, ...], list[str]]] = [((), [])]
+    section: list[str] = []
+    sections: list[tuple[tuple[str, ...], list[str]]] = [((), section)]
     for line in lines:
-        if re.fullmatch(r"\W*[A-Za-z_ -]+(\(.*\))?\W*", line) and plain_split_of(line.partition("(")[0]):
-            sections.append(((line.partition("(")[0],), []))
-        elif is_table or not line.lstrip().startswith("#"):
-            sections[-1][1].append(line)
-    yield from (Block(keys, _rows(own, is_table=is_table)) for keys, own in sections if own)
+        # A heading may end in a remark, as "Test (20 cases)" does.
+        heading = line.partition("(")[0]
+        has_only_words = re.fullmatch(r"\W*[A-Za-z_ -]+(\(.*\))?\W*", line)
+        if has_only_words and plain_split_of(heading):
+            section = []
+            sections.append(((heading,), section))
+            continue
+        if line.lstrip().startswith("#") and not is_table:
+            # This is a comment. In a table, "#" may be the heading of a column.
+            continue
+        section.append(line)
+    for keys, section in sections:
+        if section:
+            yield Block(keys, _rows(section, is_table=is_table))
 
 
 def _rows(lines: Sequence[str], *, is_table: bool) -> Sequence[Cells]:
-    counts = {each: sum(each in line for line in lines[:_FIRST_LINES]) for each in "\t;,|"}
-    delimiter = max(counts, key=counts.__getitem__)
-    if is_table or 2 * counts[delimiter] > len(lines[:_FIRST_LINES]):
-        rows = list(csv.reader(lines, delimiter=delimiter, skipinitialspace=True))
-    else:
-        rows = list(map(_spaced_cells, lines))
-    cleaned = [list(map(_cell, row)) for row in rows]
-    filled = list(filter(any, cleaned))
-    cells = [cell for row in filled for cell in row if cell]
-    # Rows of bare numbers may be names with their classes.
-    if _are_alike(cells) and (len(filled) == 1 or lines[0].startswith("[") or re.search(r"[A-Za-z]", cells[0])):
+    """Return the rows of a text, with one name in each even if a line has several."""
+    rows = []
+    cells: list[str] = []
+    for parts in _split_lines(lines, is_table=is_table):
+        row = list(map(_cell, parts))
+        if any(row):
+            rows.append(row)
+            cells += filter(None, row)
+    if _are_all_names(cells, rows, lines[0]):
         return [[cell] for cell in cells]
-    words = {row[0] for row in filled[:_FIRST_LINES] if row[0].isalpha() and plain_split_of(row[0])}
-    if len(words) == len(filled) and all(_are_alike(row[1:]) for row in filled):  # one line for each split
-        return [[word, name] for word, *names in filled for name in names]
-    return filled
+    if not _has_line_for_each_split(rows):
+        return rows
+    pairs = []
+    for word, *names in rows:
+        pairs += [[word, name] for name in names]
+    return pairs
+
+
+def _split_lines(lines: Sequence[str], *, is_table: bool) -> Iterable[list[str]]:
+    """Split the lines at their commonest delimiter, or at spaces if most lines of a plain text have none."""
+    sample = lines[:_FIRST_LINES]
+    counts = {}
+    for delimiter in "\t;,|":
+        counts[delimiter] = sum(delimiter in line for line in sample)
+    commonest = max(counts, key=counts.__getitem__)
+    if is_table or 2 * counts[commonest] > len(sample):
+        return csv.reader(lines, delimiter=commonest, skipinitialspace=True)
+    return map(_spaced_cells, lines)
+
+
+def _are_all_names(cells: Sequence[str], rows: Sequence[Cells], first_line: str) -> bool:
+    """Return whether every cell of the rows is the name of a case."""
+    if not _are_alike(cells):
+        return False
+    if len(rows) == 1 or first_line.startswith("["):
+        return True
+    # Several rows of bare numbers may be names with their classes.
+    return re.search(r"[A-Za-z]", cells[0]) is not None
+
+
+def _has_line_for_each_split(rows: Sequence[Cells]) -> bool:
+    """Return whether each row starts with another split, followed by its names, as "test,P01,P02" does."""
+    words = {row[0] for row in rows[:_FIRST_LINES] if _is_word_for_split(row[0])}
+    if len(words) != len(rows):
+        return False
+    return all(_are_alike(row[1:]) for row in rows)
+
+
+def _is_word_for_split(text: str) -> bool:
+    return text.isalpha() and bool(plain_split_of(text))
 
 
 def _spaced_cells(line: str) -> list[str]:
     """Split a line at its spaces, but keep a name such as "benign (1).png" or "Patient 7" whole."""
-    words = [word.rstrip(",;:") for word in takewhile(lambda word: word != "#", _BULLET.sub("", line).split())]
-    if not words or (words[0].isalpha() and plain_split_of(words[0])):
+    words = []
+    for word in _BULLET.sub("", line).split():
+        if word == "#":
+            break
+        words.append(word.rstrip(",;:"))
+    if not words or _is_word_for_split(words[0]):
+        # The line does not start with a name.
         return words
-    files = (at for at, word in enumerate(words) if re.search(r"\.[A-Za-z]\w+\W?$", word))
-    numbered = (at for at, word in enumerate(words) if re.search(r"\d", word))
-    last = len(words) - 1 - bool(plain_split_of(words[-1]))
-    end = 1 + min(next(files, last), next(numbered, last))
+    end = _end_of_name(words)
     if end < len(words) and re.match(r"\(\d+\)", words[end]):
+        # Windows numbers files of one name like this.
         end += 1
     return [" ".join(words[:end]), *words[end:]]
+
+
+def _end_of_name(words: Sequence[str]) -> int:
+    """Return how many of a line's first words make up a name, which ends with a number or a file's ending."""
+    longest = len(words)
+    if plain_split_of(words[-1]):
+        # The last word is the name's split.
+        longest -= 1
+    for position, word in enumerate(words[:longest]):
+        if re.search(r"\d", word) or _FILE_ENDING.search(word):
+            return position + 1
+    # A last word such as test_7.png has both a number and an ending, and so is a name after all.
+    if re.search(r"\d", words[-1]) and _FILE_ENDING.search(words[-1]):
+        return len(words)
+    return longest
 
 
 def _cell(text: str) -> str:

@@ -6,8 +6,10 @@ The word may be in a column's cells, in a column's heading, in a key, or in the 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain, filterfalse
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION
@@ -28,6 +30,8 @@ _FOLD = re.compile(r"(cv|k|strat|val|validation)?fold(id|no|number)?|split|parti
 _FRACTION = re.compile(r"-?\d{0,3}[.,]\d+(e-?\d+)?%?")
 _YES = frozenset({"1", "true", "yes", "y", "x"})
 _NO = frozenset({"0", "false", "no", "n", ""})
+_FLAG_PRECEDENCE = (VALIDATION, TEST, TRAINING, NOT_TEST)
+"""The order in which the columns count if a row says yes in several."""
 _FIRST_ROWS = 30
 _MAX_WORDS = 200
 """A column with more different cells holds no split, even if each site has its own words, such as train_7."""
@@ -76,9 +80,16 @@ def read_listings(path: Path, name: Path, split_column: str = "") -> list[Listin
     """
     if path.name == DESCRIPTION:
         blocks = list(_blocks_of_description(path))
+    elif split_of(name.name) or split_column:
+        # The file's name or dataset.json says that it holds a split, so its content need not.
+        blocks = read_blocks(path)
     else:
-        blocks = read_blocks(path, None if split_of(name.name) or split_column else _CLUE)
-    return [listing for block in blocks if block.rows for listing in _listings(path, name, block, split_column)]
+        blocks = read_blocks(path, _CLUE)
+    listings: list[Listing] = []
+    for block in blocks:
+        if block.rows:
+            listings += _listings(path, name, block, split_column)
+    return listings
 
 
 def _blocks_of_description(path: Path) -> Iterator[Block]:
@@ -98,48 +109,103 @@ def table_of(path: Path, block: Block) -> Listing:
     rows = block.rows
     if header is None:
         start = _header_position(rows)
-        header, rows = ((), rows) if start is None else (rows[start], rows[start + 1 :])
+        if start is None:
+            header = ()
+        else:
+            header = rows[start]
+            rows = rows[start + 1 :]
     width = max(map(len, [header, *rows]))
-    header, *rows = (row if len(row) == width else [*row, *[""] * (width - len(row))] for row in [header, *rows])
-    rows = [row for row in rows if row != header]
-    return Listing(path, "", header, rows, has_results=any(map(wording.names_metric, header)))
+    header = _padded(header, width)
+    body = []
+    for row in rows:
+        padded = _padded(row, width)
+        # Tables that were joined repeat their header.
+        if padded != header:
+            body.append(padded)
+    return Listing(path, "", header, body, has_results=any(map(wording.names_metric, header)))
+
+
+def _padded(row: Cells, width: int) -> Cells:
+    if len(row) == width:
+        return row
+    return [*row, *[""] * (width - len(row))]
 
 
 def _header_position(rows: Sequence[Cells]) -> int | None:
     """Return the position of the header among the rows, of which the first may be a title."""
     filled = [list(filter(None, row)) for row in rows[:_FIRST_ROWS]]
-    is_list = 2 * sum(len(cells) > 1 for cells in filled) <= len(filled)
+    wide = [position for position, cells in enumerate(filled) if len(cells) > 1]
+    is_list = 2 * len(wide) <= len(filled)
     for position, cells in enumerate(filled):
         words = [cell for cell in cells if not re.search(r"[\d.]", cell)]
-        if len(set(filter(None, map(plain_split_of, words)))) > 1 and (position == 0 or words == cells):
-            is_data = any(map(plain_split_of, filled[-1]))
-            return None if is_data else position
-        if (is_list or len(cells) > 1) and any(map(_is_heading, words)):
+        names_splits = len(_splits_among(words)) > 1
+        if names_splits and (position == 0 or words == cells):
+            if _splits_among(filled[-1]):
+                # The last row names splits too, so they are values and no headings.
+                return None
             return position
-    position, cells = next(((at, cells) for at, cells in enumerate(filled) if len(cells) > 1), (0, []))
-    has_data = any(re.search(r"\d\d|^\d|\.", cell) or plain_split_of(cell) for cell in cells)
-    return None if is_list or has_data or re.search(r"\d", cells[0]) else position
+        if len(cells) < 2 and not is_list:
+            # A single cell above a table is its title.
+            continue
+        if any(map(_is_heading, words)):
+            return position
+    if is_list:
+        return None
+    # No heading is a known one, so the table's first row is its header unless it looks like data.
+    if _looks_like_data(filled[wide[0]]):
+        return None
+    return wide[0]
+
+
+def _splits_among(texts: Iterable[str]) -> set[str]:
+    return set(filter(None, map(plain_split_of, texts)))
 
 
 def _is_heading(cell: str) -> bool:
     return is_identifier(cell) or columns.has_role(cell, _FOLD) or wording.names_metric(cell)
 
 
+def _looks_like_data(cells: Cells) -> bool:
+    if re.search(r"\d", cells[0]):
+        # A row starts with its case, whose name has a number.
+        return True
+    if _splits_among(cells):
+        return True
+    # A further heading may have a single digit, as T1 has.
+    return any(re.search(r"\d\d|^\d|\.", cell) for cell in cells)
+
+
 def _listings(path: Path, name: Path, block: Block, split_column: str) -> Iterator[Listing]:
-    if block.keys == ("dataset",) and "images" in (block.header or ()):  # nnU-Net's name for its training list
+    """Yield the listings of a block. Plain columns take precedence over headings, and these over the block's name."""
+    if block.keys == ("dataset",) and "images" in (block.header or ()):
+        # This is nnU-Net's name for its training list.
         block = replace(block, keys=(TRAINING,))
     keys = list(filter(None, map(wording.without_split, block.keys)))
     table = replace(table_of(path, block), group="/".join([f"{name}{path.suffix}", *keys]))
-    if not any(cell and not _FRACTION.fullmatch(cell) for row in table.rows for cell in row):
+    if not any(map(_may_be_name, chain.from_iterable(table.rows))):
+        # It holds only scores, or the shares of the splits.
         return
-    of_columns = [*_by_cells(table, split_column), *_by_flags(table)]
-    found = [each for each in of_columns if each.is_plain]
-    found = found or list(_by_headings(table, name)) or list(_by_name(table, name, block.keys))
+    found = []
+    doubtful = []
+    for listing in [*_by_cells(table, split_column), *_by_flags(table)]:
+        if listing.is_plain:
+            found.append(listing)
+        else:
+            doubtful.append(listing)
+    if not found:
+        found = list(_by_headings(table, name))
+    if not found:
+        found = list(_by_name(table, name, block.keys))
     yield from found
-    yield from (each for each in of_columns if not each.is_plain)
+    yield from doubtful
     known = found[0].splits if found else [None] * len(table.rows)
     if VALIDATION not in known:
+        # Nothing has said who validates, so a column of folds may.
         yield from _by_fold_numbers(table, known)
+
+
+def _may_be_name(cell: str) -> bool:
+    return bool(cell) and not _FRACTION.fullmatch(cell)
 
 
 def _of_column(table: Listing, column: int, splits: Sequence[str | None], *, is_plain: bool) -> Listing:
@@ -149,27 +215,63 @@ def _of_column(table: Listing, column: int, splits: Sequence[str | None], *, is_
 
 def _by_cells(table: Listing, split_column: str) -> Iterator[Listing]:
     """Yield a listing for each column with words for splits, such as "split" in MIMIC-CXR."""
-    for column, heading in enumerate(table.header if len(table.header) > 1 else ()):
-        cells = table.cells(column)
-        distinct = set(cells)
+    if len(table.header) < 2:
+        # No other column could name the cases.
+        return
+    for column, heading in enumerate(table.header):
         is_declared = bool(split_column) and class_name(heading) == class_name(split_column)
-        is_certain = is_declared or wording.mentions_split(heading)
-        if len(distinct) > _MAX_WORDS or (is_identifier(heading) and not is_certain):
-            continue
+        listing = _by_cells_of(table, column, is_certain=is_declared or wording.mentions_split(heading))
+        if listing:
+            yield listing
+
+
+def _by_cells_of(table: Listing, column: int, *, is_certain: bool) -> Listing | None:
+    """Return the listing of one column, if any. `is_certain` says that its heading is that of a split."""
+    heading = table.header[column]
+    cells = table.cells(column)
+    distinct = set(cells)
+    if len(distinct) > _MAX_WORDS:
+        return None
+    if is_identifier(heading) and not is_certain:
+        # Cases may have names such as test_7.
+        return None
+    meanings = {cell: wording.split_of_cell(cell) for cell in distinct if columns.class_in(cell)}
+    if any(meanings.values()):
         is_named = is_certain or columns.has_role(heading, columns.PERHAPS_SPLIT)
-        meanings = {cell: wording.split_of_cell(cell) for cell in distinct if columns.class_in(cell)}
-        words = set(filter(None, meanings.values()))
-        if words and (is_named or any(map(plain_split_of, meanings))):
-            divides = TRAINING in words and len(words) > 1 and 2 * sum(map(bool, map(meanings.get, cells))) > len(cells)
-            # Beside "train", an unknown word such as "external" is no permission to train.
-            unknown = LEFT_OUT if TRAINING in words else None
-            splits = [meanings[cell] or unknown if cell in meanings else None for cell in cells]
-            listing = _of_column(table, column, splits, is_plain=is_named or divides)
-            others = {cell: own for cell, own in meanings.items() if (own or unknown) not in (TRAINING, LEFT_OUT)}
-            cohorts = {(own, wording.cohort_of(cell)) for cell, own in others.items()}
-            yield replace(listing, joins_cohorts=len(cohorts) > len(set(others.values())))
-        elif is_certain and len(meanings) > 1 and not _fold_numbers(heading, cells):
-            yield _of_column(table, column, [None] * len(cells), is_plain=True)
+        if is_named or _splits_among(meanings):
+            return _of_words(table, column, meanings, is_named=is_named)
+    if not is_certain or len(meanings) < 2:
+        return None
+    if _fold_numbers(heading, cells):
+        # `_by_fold_numbers` reads these.
+        return None
+    # The column is a split in unknown words. A listing without splits brings a warning.
+    return _of_column(table, column, [None] * len(cells), is_plain=True)
+
+
+def _of_words(table: Listing, column: int, meanings: Mapping[str, str | None], *, is_named: bool) -> Listing:
+    """Return the listing of a column whose filled cells have these `meanings`, of which None is an unknown word."""
+    cells = table.cells(column)
+    stated = set(filter(None, meanings.values()))
+    # Beside "train", an unknown word such as "external" is no permission to train.
+    unknown = LEFT_OUT if TRAINING in stated else None
+    split_of_cell = {cell: meaning or unknown for cell, meaning in meanings.items()}
+    splits = list(map(split_of_cell.get, cells))
+
+    has_both_sides = TRAINING in stated and len(stated) > 1
+    understood = sum(map(bool, splits))
+    divides = has_both_sides and 2 * understood > len(cells)
+    listing = _of_column(table, column, splits, is_plain=is_named or divides)
+    return replace(listing, joins_cohorts=_joins_cohorts(split_of_cell))
+
+
+def _joins_cohorts(split_of_cell: Mapping[str, str | None]) -> bool:
+    """Return whether cells that name different cohorts fall into one split, other than the training split."""
+    cohorts = defaultdict(set)
+    for cell, split in split_of_cell.items():
+        if split not in (TRAINING, LEFT_OUT):
+            cohorts[split].add(wording.cohort_of(cell))
+    return any(len(names) > 1 for names in cohorts.values())
 
 
 def _by_flags(table: Listing) -> Iterator[Listing]:
@@ -177,57 +279,114 @@ def _by_flags(table: Listing) -> Iterator[Listing]:
     flags = {}
     for column, heading in enumerate(table.header):
         split = plain_split_of(re.sub(r"(?i)^(is|in(?=[\W_]))", "", heading))
-        if split and {cell.lower() for cell in table.cells(column)} <= _YES | _NO:
+        if split and _are_yes_or_no(table.cells(column)):
             flags[split] = column
-    marks = [[split for split, at in flags.items() if row[at].lower() in _YES] for row in table.rows]
+    marks = []
+    for row in table.rows:
+        marks.append([split for split, column in flags.items() if row[column].lower() in _YES])
     if not any(marks):
         return
-    column = min(flags.values())
-    are_most_valid = 2 * marks.count([VALIDATION]) > len(marks)
-    is_named = all(_FLAG.search(table.header[at]) for at in flags.values()) and not are_most_valid
-    divides = TRAINING in flags and len(flags) > 1 and all(len(own) < 2 for own in marks)
-    unmarked = None
-    if len(flags) == 1:
-        unmarked = TEST if TRAINING in flags else TRAINING
-    splits = [min(own, key=(VALIDATION, TEST, TRAINING, NOT_TEST).index, default=unmarked) for own in marks]
-    yield _of_column(table, column, splits, is_plain=is_named or divides)
+    unmarked = _split_of_unmarked(flags)
+    splits = [min(marked, key=_FLAG_PRECEDENCE.index, default=unmarked) for marked in marks]
+    yield _of_column(table, min(flags.values()), splits, is_plain=_are_plain_flags(table, flags, marks))
+
+
+def _are_yes_or_no(cells: Iterable[str]) -> bool:
+    return set(map(str.lower, cells)) <= _YES | _NO
+
+
+def _split_of_unmarked(flags: Mapping[str, int]) -> str | None:
+    """Return the split of a row that says no in all columns. Only a single column has an opposite."""
+    if len(flags) > 1:
+        return None
+    if TRAINING in flags:
+        return TEST
+    return TRAINING
+
+
+def _are_plain_flags(table: Listing, flags: Mapping[str, int], marks: Sequence[list[str]]) -> bool:
+    """Return whether the columns `flags` can only be a split. `marks` has the splits to which each row says yes."""
+    has_both_sides = TRAINING in flags and len(flags) > 1
+    if has_both_sides and max(map(len, marks)) == 1:
+        return True
+    if 2 * marks.count([VALIDATION]) > len(marks):
+        # If most rows are "valid", that rather means usable.
+        return False
+    # A column that is only called "test" may hold the result of a medical test.
+    return all(_FLAG.search(table.header[column]) for column in flags.values())
 
 
 def _by_headings(table: Listing, name: Path) -> Iterator[Listing]:
     """Yield a listing for each column of names under a heading such as "test"."""
-    splits = list(map(plain_split_of, table.header))
-    if len(set(filter(None, splits))) < 2 and len(splits) > 1:
+    if len(table.header) > 1 and len(_splits_among(table.header)) < 2:
+        # Beside other columns, a single heading such as "test" may mean anything.
         return
-    for column, split in enumerate(splits):
-        rows = [[cell] for cell in table.cells(column) if cell and not _FRACTION.fullmatch(cell)]
-        if split and any(cell.lower() not in _YES | _NO for (cell,) in rows):
-            group = f"{table.group}/{wording.without_split(table.header[column])}"
-            yield Listing(table.path, group, [""], rows, [split] * len(rows), is_plain=_is_plain_name(name.name))
+    for column, heading in enumerate(table.header):
+        split = plain_split_of(heading)
+        if not split:
+            continue
+        names = list(filter(_may_be_name, table.cells(column)))
+        if _are_yes_or_no(names):
+            # `_by_flags` reads these.
+            continue
+        group = f"{table.group}/{wording.without_split(heading)}"
+        rows = [[cell] for cell in names]
+        yield Listing(table.path, group, [""], rows, [split] * len(rows), is_plain=_is_plain_name(name.name))
 
 
 def _by_name(table: Listing, name: Path, keys: Sequence[str]) -> Iterator[Listing]:
     """Yield the listing of rows whose key or file is named after a split, as ChestX-ray14's test_list.txt is."""
     names = [name.name, *keys]
-    position = next((at for at in reversed(range(len(names))) if split_of(names[at])), None)
-    if position is None:
+    naming = [position for position, text in enumerate(names) if split_of(text)]
+    if not naming:
         return
-    outer = [f"{name}{table.path.suffix}", *keys][:position] or [str(name.parent)]
-    inner = [each for each in names[position:] if not re.fullmatch(r"\D+1|Sheet", each) or split_of(each)]
-    details = [cell for row in table.rows[:_FIRST_ROWS] for cell in row[1:] if cell]
-    has_measures = 2 * sum(bool(_FRACTION.fullmatch(cell)) for cell in details) > len(details)
-    may_be_output = has_measures or any(map(wording.names_output, name.parent.parts))
+    # The innermost name counts, so that "test" in train.json holds test cases.
+    position = naming[-1]
+    if position == 0:
+        # The files of one folder make one split together.
+        outer = [str(name.parent)]
+    else:
+        outer = [f"{name}{table.path.suffix}", *keys[: position - 1]]
+    inner = list(filterfalse(_is_default_title, names[position:]))
+    has_plain_names = all(map(_is_plain_name, [name.name, *inner]))
     yield replace(
         table,
         group="/".join([*outer, wording.without_split(names[position])]),
         splits=[split_of(names[position])] * len(table.rows),
-        is_plain=all(map(_is_plain_name, [name.name, *inner])) and not may_be_output,
-        has_details=not all(is_identifier(each) or wording.is_plain(each) for each in table.header),
+        is_plain=has_plain_names and not _may_be_output(table, name),
+        has_details=any(map(_is_detail, table.header)),
         has_results=table.has_results or any(map(wording.names_output, inner)),
     )
 
 
+def _is_default_title(name: str) -> bool:
+    """Return whether a name is one that a spreadsheet gives its first sheet, such as Sheet1 or Tabelle1."""
+    if split_of(name):
+        return False
+    return re.fullmatch(r"\D+1|Sheet", name) is not None
+
+
+def _may_be_output(table: Listing, name: Path) -> bool:
+    """Return whether a table lies in a folder of results, or has mostly fractions beside its names."""
+    if any(map(wording.names_output, name.parent.parts)):
+        return True
+    details: list[str] = []
+    for row in table.rows[:_FIRST_ROWS]:
+        details += filter(None, row[1:])
+    fractions = list(filter(_FRACTION.fullmatch, details))
+    return 2 * len(fractions) > len(details)
+
+
+def _is_detail(heading: str) -> bool:
+    return not (is_identifier(heading) or wording.is_plain(heading))
+
+
 def _is_plain_name(name: str) -> bool:
-    return wording.mentions_split(name) or (wording.is_plain(name) and not _OTHER_SENSES.search(name))
+    if wording.mentions_split(name):
+        return True
+    if _OTHER_SENSES.search(name):
+        return False
+    return wording.is_plain(name)
 
 
 def _by_fold_numbers(table: Listing, known: Sequence[str | None]) -> Iterator[Listing]:
@@ -235,9 +394,15 @@ def _by_fold_numbers(table: Listing, known: Sequence[str | None]) -> Iterator[Li
     for column, heading in enumerate(table.header):
         cells = table.cells(column)
         for fold in _fold_numbers(heading, cells):
-            own = (VALIDATION if cell == fold else TRAINING for cell in cells)
-            pairs = zip(own, known, strict=True)
-            splits = [split if other in (None, TRAINING, NOT_TEST) else None for split, other in pairs]
+            splits: list[str | None] = []
+            for cell, split in zip(cells, known, strict=True):
+                if split not in (None, TRAINING, NOT_TEST):
+                    # A row that is tested or left out belongs to no fold.
+                    splits.append(None)
+                elif cell == fold:
+                    splits.append(VALIDATION)
+                else:
+                    splits.append(TRAINING)
             yield replace(table, group=f"{table.group}/{heading} {fold}", splits=splits, column=heading)
 
 
@@ -245,4 +410,6 @@ def _fold_numbers(heading: str, cells: Sequence[str]) -> list[str]:
     if not columns.has_role(heading, _FOLD):
         return []
     numbers = sorted(cell for cell in set(cells) if re.fullmatch(r"(?i)(fold[\W_]?)?\d+", cell))
-    return numbers if 1 < len(numbers) <= _MAX_FOLDS else []
+    if not 1 < len(numbers) <= _MAX_FOLDS:
+        return []
+    return numbers
