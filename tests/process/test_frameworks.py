@@ -1,13 +1,16 @@
 """A script for Lightning or Transformers trains at one site as it does without Fedward, whatever happens to the job."""
 
 import asyncio
+import os
 import shutil
 
 import pytest
 from hack.kube.waiting import wait_until
 from safetensors.numpy import save_file
+from tests import releases
 from tests.process.frameworks.sites import Site, installed, preloaded
 
+from fedward import forkserver
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
@@ -70,6 +73,27 @@ async def test_a_program_that_is_killed_in_every_round_still_equals_plain_traini
 
     assert site.difference(3, "plain") == 0
     assert not (tmp_path / "returned.jsonl").exists()
+
+
+@pytest.mark.extended
+@both
+@pytest.mark.parametrize("version", releases.newest_since("0.11.0"))
+async def test_a_training_resumes_from_the_checkpoint_of_a_release(tmp_path, framework, version):
+    site = Site(tmp_path, framework)
+    site.train_plainly()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv(forkserver.VARIABLE, raising=False)
+        patch.setenv("PYTHONPATH", releases.environment(releases.VERSIONS[version])["PYTHONPATH"], prepend=os.pathsep)
+        async with site.running() as program:
+            await site.train(1)
+            await program.close(finished=False)
+
+    async with site.running():
+        await site.train(2)
+        await site.train(3)
+
+    assert site.difference(3, "plain") == 0
+    assert site.warnings() == []
 
 
 @thorough

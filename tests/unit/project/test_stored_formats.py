@@ -3,6 +3,7 @@
 `tests/unit/node/gateway/test_first_release.py` has the token and the ledger of the first release.
 `tests/unit/cli/prediction/test_predict_resumption.py` has the journals of predictions, which need torch.
 `tests/unit/operator/site/test_studies.py` has the approvals of studies.
+`tests/process/test_frameworks.py` has the checkpoints of Lightning and Transformers.
 """
 
 import functools
@@ -21,6 +22,7 @@ from tests.unit.protocol.job_tokens import KEY, NOW, job_token
 from fedward_cli.data.copies import changed_sources, check_copies, sources_of
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.loading import load_job
+from fedward_cli.records import read_result
 from fedward_cli.study.checked_records import local_records
 from fedward_imaging.survey import survey
 from fedward_node.gateway.budgets.accounting import Cost
@@ -36,6 +38,7 @@ from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 from fedward_protocol.encodings.patches import apply_patches
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.job_token import Budget, PatientBudget, verify
+from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import Fold, JobIdentity, Plan
 from fedward_protocol.privacy.composition import JobLoss
 from fedward_protocol.reasons import Reason, RefusedError
@@ -52,6 +55,7 @@ TOKEN_FIELDS = {
 
 STUDY = {"job": "uid-of-approved", "since": "2026-03-01T11:00:00Z"}
 TEST_CASES = [f"{number:016}" for number in range(4)]
+SITES_OF_MODEL = {"trained": ["north"], "missing": {"south": 2, "east": 0}, "scored": ["north", "south"]}
 
 PREAMBLE = '''
 import importlib, json, sys
@@ -178,6 +182,20 @@ cases = Cases(SingleCases(patients=range(4), subgroups={"sex": {"values": [0, 0,
 allowance = Allowance(2, True, (), False, True, 9, True, False, 9, frozenset(), subgroups={"sex": ("F", "M")})
 assert StudySubgroups(out / "gateway").are_kept(token, cases, allowance)
 """
+MODEL_SITES = """
+from fedward_cli.records import Result
+from fedward_protocol.kept_models import Receipt
+
+file = {"sha256": "0" * 64, "nbytes": 1, "round": 3}
+job = {"name": "liver", "namespace": "research", "uid": "uid-of-liver"}
+receipt = {"job": job, "site": "north", "dataset": "liver", "planDigest": "0" * 64, "model": file, "files": {}}
+receipt |= {"receivedAt": "2026-03-01T11:00:00Z", "needsLocal": False, "sites": given["model_sites"]}
+Receipt.model_validate(receipt).write(out / "kept/liver")
+
+result = {"state": "Completed", "name": "liver", "startedAt": "2026-03-01T11:00:00Z", "roundsPlanned": 4}
+result["model"] = {"round": 3, "digest": "0" * 64, "sites": given["model_sites"]}
+(out / "result.json").write_text(Result.model_validate(result).model_dump_json(by_alias=True))
+"""
 WRITERS = {
     "early 0.1.0": INVITATION,
     "0.1.0": TOKEN_LEDGER_AND_PLANS,
@@ -186,6 +204,7 @@ WRITERS = {
     "0.8.0": CHECKED_CASES_AND_COPIES,
     "0.9.0": FOLDS_AND_HELD_STATISTICS,
     "0.10.0": STUDY_SPLIT,
+    "0.11.0": MODEL_SITES,
 }
 """The code that writes the formats which exist since a version."""
 
@@ -221,7 +240,7 @@ def written(tmp_path_factory):
         folder = tmp_path_factory.mktemp("written")
         examples = [path.name for path, spec in example_jobs(version).items() if needs_no_data(spec)]
         given = {"ca": CA, "token": token_fields(version), "examples": examples, "encodings": ENCODINGS}
-        given |= {"study": STUDY, "test_cases": TEST_CASES}
+        given |= {"study": STUDY, "test_cases": TEST_CASES, "model_sites": SITES_OF_MODEL}
         releases.run_python(version, PREAMBLE + "".join(known_to(version, WRITERS)), folder, json.dumps(given))
         return folder
 
@@ -387,3 +406,13 @@ def test_a_study_keeps_its_test_patients_and_their_subgroups(written, version, t
     CohortStore(state).write_cohort(token.job.uid, Cohort("0" * 16, members))
     assert not are_kept([0, 1, 0, 1])
     assert are_kept([0, 0, 1, 1])
+
+
+@pytest.mark.parametrize("version", releases.each_since("0.11.0"))
+def test_a_model_keeps_the_record_of_its_sites(written, version):
+    (receipt,) = list_models(written(version) / "kept").models
+    result = read_result(written(version))
+
+    assert receipt.sites.model_dump(mode="json") == SITES_OF_MODEL
+    assert result.model.sites == receipt.sites
+    assert result.unfitted_sites == {"south": 2, "east": 0}
