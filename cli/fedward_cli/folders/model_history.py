@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, lineage_of, runs_behind
 from fedward_cli.records import read_result
+from fedward_protocol.datasets.cohort import Cohort, Part
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
@@ -62,7 +63,35 @@ class ModelHistory:
 
     def folders(self) -> set[Path]:
         """Return the data folders that have trained the model, also as part of a pool."""
-        return {folder for site in self.sites for folder in with_pooled_folders(site.data)}
+        return {folder for site in self.trained_sites() for folder in with_pooled_folders(site.data)}
+
+    def trained_sites(self) -> list[RunSite]:
+        """Return the sites whose updates are in the model, the newest run first."""
+        return [site for site in self.sites if "training" not in unused_splits(site.run, site.name)]
+
+
+def unused_splits(run: Folder, site: str) -> set[Part]:
+    """Return the splits of a training site that have had no influence on a run's final model, because it was absent.
+
+    If the run's result cannot be read, every split counts as used.
+    """
+    try:
+        result = read_result(run.out)
+    except (OSError, InputError):
+        return set()
+    if result.unfitted_sites.get(site) != 0:
+        return set()
+    for own in result.sites:
+        # A site that only came later has still helped to choose the model and its threshold.
+        if own.name == site and not own.rounds and not own.metrics:
+            return {"training", "validation"}
+    return {"training"}
+
+
+def as_used(cohort: Cohort, run: Folder, site: str) -> Cohort:
+    """Return a site's cohort without the patients whom the run's final model has not seen, as the site was absent."""
+    unused = unused_splits(run, site)
+    return replace(cohort, members=tuple(member for member in cohort.members if member.part not in unused))
 
 
 def sites_of_run(run: Folder, plan: Plan) -> list[RunSite]:
@@ -95,5 +124,13 @@ def sites_that_trained(weights: Path) -> dict[str, Path | None]:
 
     Each site maps to its latest data folder if the run was local, and otherwise to None.
     """
-    folders = {site.name: site.data for site in reversed(ModelHistory.of(weights).sites)}
-    return {site: folders.get(site) for ancestor in lineage_of(weights) for site in ancestor.sites}
+    history = ModelHistory.of(weights)
+    trained = history.trained_sites()
+    folders = {site.name: site.data for site in reversed(trained)}
+    absent = {(site.plan.job.uid, site.name) for site in history.sites if site not in trained}
+    found = {}
+    for ancestor in lineage_of(weights):
+        for site in ancestor.sites:
+            if (ancestor.job.uid, site) not in absent:
+                found[site] = folders.get(site)
+    return found

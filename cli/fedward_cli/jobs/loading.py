@@ -142,10 +142,14 @@ def _inheriting(loaded: JobFile) -> JobFile:
     _check_external_sites(loaded)
     if (weights := loaded.weights) is None:
         return loaded
+    from fedward_cli.folders.model_history import sites_that_trained
     from fedward_cli.folders.trained_model import earlier_model, has_cohorts, lineage_of
 
     loaded = replace(loaded, ancestors=lineage_of(weights), has_earlier_cohorts=has_cohorts(weights))
     earlier = earlier_model(weights) if loaded.job.spec.built_in_task else None
+    if earlier:
+        absent = frozenset(earlier.training_sites).difference(sites_that_trained(weights))
+        earlier = replace(earlier, absent_sites=absent)
     loaded = _without_automatic_test(loaded, earlier)
     if earlier is None:
         return loaded

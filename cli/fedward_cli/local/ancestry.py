@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.model_history import with_pooled_folders
+from fedward_cli.folders.model_history import as_used, with_pooled_folders
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.local.cohorts import earlier_runs, key_file
@@ -41,7 +41,7 @@ def adopt_cohorts(folder: Folder, plan: Plan) -> None:
         # The oldest run comes last, so that its own cohort replaces a later run's copy.
         for run in earlier_runs(folder):
             with suppress(InputError, OSError, ValueError):  # `overlap` checks the resulting split
-                for record, cohort in _cohorts_in(run, site, data, plan.data.dataset):
+                for record, cohort in _cohorts_in(run, site, data, plan.data.dataset, plan.is_external(site)):
                     if record.job.uid in ancestors and cohort.key == key:
                         store.write_cohort(record.job.uid, cohort)
                         store.write_record(record)
@@ -73,13 +73,18 @@ def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
                 store.change_cohort(ancestor.job.uid, _without_fingerprints)
 
 
-def _cohorts_in(run: Folder, site: str, data: Path, dataset: str) -> Iterator[tuple[CohortRecord, Cohort]]:
+def _cohorts_in(
+    run: Folder, site: str, data: Path, dataset: str, is_external: bool = False
+) -> Iterator[tuple[CohortRecord, Cohort]]:
     """Yield the records and cohorts of one site of an earlier run, ready to be stored in a new run."""
     folders = data_folders_of(run)
     site = _site_with(folders, site, data)
     store = CohortStore(run.gateway(site))
     for record in store.records():
         cohort = store.cohort(record.job.uid)
+        if is_external and record.job == run.read_plan().job:
+            # An external test leaves out only whom the model has seen. A site that trains keeps all its splits.
+            cohort = as_used(cohort, run, site)
         is_same_data = folders.get(site) == data and record.dataset != _OTHER_DATA
         adopted = record.model_copy(update={"dataset": dataset if is_same_data else _OTHER_DATA})
         yield adopted, replace(cohort, members=tuple(replace(each, label="") for each in cohort.members))

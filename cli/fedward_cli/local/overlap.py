@@ -13,7 +13,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.model_history import ModelHistory, RunSite, sites_of_run
+from fedward_cli.folders.model_history import ModelHistory, RunSite, as_used, sites_of_run, unused_splits
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
 from fedward_protocol.datasets.cohort import Cohort, Member, Part, key_id
@@ -161,7 +161,10 @@ def _earlier_cohorts(folder: Folder, gaps: set[Gap]) -> list[tuple[RunSite, Coho
         except (OSError, ValueError):
             has_same_key = False
         if has_same_key:
-            cohorts.append((site, cohort))
+            cohorts.append((site, as_used(cohort, site.run, site.name)))
+        elif unused_splits(site.run, site.name) >= {"training", "validation"}:
+            # A site that never started has no cohort, and the model has seen none of its patients.
+            continue
         else:
             gaps.add(Gap.NO_COHORT)
     return cohorts

@@ -30,17 +30,20 @@ class EarlierModel:
         thresholds: A classifier's decision thresholds, by the key of a class; None if they were not recorded.
         has_local_layers: Whether the weights include a site's values of `model.local`.
         image_size_range: What stands in for `training.imageSizeRange` if the plan is from before that field.
+        absent_sites: The sites that the plans of its jobs list, but whose updates are known not to be in the weights.
     """
 
     plan: Plan
     thresholds: Mapping[str, float] | None = None
     has_local_layers: bool = False
     image_size_range: SizeRange | None = None
+    absent_sites: frozenset[str] = frozenset()
 
     @property
     def training_sites(self) -> tuple[str, ...]:
         """The sites known to have trained the weights, in their own job or its ancestors. A MONAI bundle names none."""
-        return tuple(sorted({site for ancestor in self.plan.lineage for site in ancestor.sites}))
+        listed = {site for ancestor in self.plan.lineage for site in ancestor.sites}
+        return tuple(sorted(listed - self.absent_sites))
 
     def threshold_of(self, position: int) -> float | None:
         """Return the probability from which the target at `position` is predicted as its second class.

@@ -1,5 +1,6 @@
 """Has this model seen this patient? The answer covers ancestors, pools, validation and near-duplicates."""
 
+import json
 import shutil
 
 import pytest
@@ -74,6 +75,33 @@ def test_a_folder_that_trained_the_model_is_refused_under_any_name(request, mode
     run.model.touch()
     with pytest.raises(InputError, match="so that site is not external"):
         evaluation_request(run.out, [f"west={north}"]).job()
+
+
+def record_absence(run, **of_site):
+    """Write the result of a run whose final model has no update of north."""
+    model = {"round": 3, "digest": "0" * 64, "sites": {"trained": ["south"], "missing": {"north": 0}}}
+    sites = [{"name": "north", **of_site}, {"name": "south", "rounds": 4}]
+    result = {"state": "Completed", "name": "first", "startedAt": "2026-03-01T11:00:00Z", "roundsPlanned": 4}
+    (run.out / "result.json").write_text(json.dumps(result | {"roundsDone": 4, "model": model, "sites": sites}))
+    run.model.touch()
+
+
+@pytest.mark.parametrize(
+    ("of_site", "seen"),
+    [
+        ({}, set()),
+        ({"rounds": 1}, {"ida", "joe"}),
+        ({"metrics": {"dice": {"sum": 1, "count": 2}}}, {"ida", "joe"}),
+    ],
+    ids=["absent throughout", "came after the final model", "only validated"],
+)
+def test_a_model_has_not_seen_the_training_patients_of_a_site_that_did_not_train_it(
+    trained, north, east, of_site, seen
+):
+    record_absence(trained, **of_site)
+
+    assert evaluation_request(trained.out, [f"north={north}"]).job().job.spec.evaluation.external_sites == ("north",)
+    assert evaluate(trained, east)[0].keys() == seen
 
 
 def test_without_the_training_data_only_identical_scans_are_found(trained, north, east):
