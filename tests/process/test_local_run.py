@@ -150,6 +150,26 @@ def test_a_completed_job_is_not_run_again(ran: tuple[Path, Result], tmp_path: Pa
 
 
 @pytest.mark.linux
+def test_a_run_under_nohup_survives_its_terminal_and_is_as_private_as_its_data(tmp_path: Path) -> None:
+    out = tmp_path / "out"
+    settings = ("sites.names=[north, south]", "rounds.count=2", f"model.script.entry={PAUSING_PROGRAM.name}")
+    job = documents(tmp_path, settings, PAUSING_PROGRAM)
+    (tmp_path / "north").chmod(0o700)
+    pause = tmp_path / "north/pause-2"
+    pause.touch()
+    command = [*FEDWARD, "run", str(job.path), *(f"--set={each}" for each in settings), "--out", str(out)]
+
+    run = subprocess.Popen(["nohup", *command], stdout=subprocess.DEVNULL)
+    wait_until("round 1 is closed", lambda: read_closed(out) or run.poll() is not None)
+    run.send_signal(signal.SIGHUP)
+    pause.unlink()
+
+    assert run.wait() == 0
+    assert read_result(out).state == "Completed"
+    assert out.stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.linux
 def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path) -> None:
     out = tmp_path / "out"
     settings = ("sites.names=[north, south]", "rounds.count=4", f"model.script.entry={PAUSING_PROGRAM.name}")

@@ -129,6 +129,9 @@ class Run:
                     working.cancel()
 
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                if number == signal.SIGHUP and signal.getsignal(number) is signal.SIG_IGN:
+                    # `nohup` has asked that the run survive its terminal.
+                    continue
                 with contextlib.suppress(ValueError, RuntimeError):  # not in the main thread
                     asyncio.get_running_loop().add_signal_handler(number, interrupt)
             stopping = asyncio.ensure_future(_cancel_when(self.stop, working))
