@@ -18,14 +18,14 @@ tutorials/tutorial-cluster.md:
 explanation/architecture.md:
   top: cross-silo, horizontal federated learning, overview, concept, introduction
   a-round-of-training: workflow, client receives global model, send weights or gradients, weight difference
-  architecture-server-and-clients: components, design, communication protocol, gRPC, topology
+  the-hub-and-the-sites: components, design, communication protocol, gRPC, topology, architecture, server, clients
   when-a-hospital-disconnects-or-drops-out: >-
     client dropout, client fails, client crashes, client dies, offline, reconnect, rejoin, unstable connection, fault
     tolerance, server restart, server crash, client closed, client stopped, connection lost, idle
     connection, recover, server state
-  minimum-number-of-clients-stragglers-and-timeouts: >-
+  quorum-and-deadline: >-
     slow clients, wait for all clients, round timeout, partial participation, join late, join during training, optional
-    client, one client not approved
+    client, one client not approved, minimum number of clients, stragglers
   aggregation-strategies-fedavg-and-others: >-
     federated algorithms, averaging, FedOpt, FedNova, FedAdagrad, SCAFFOLD, server optimizer, server learning rate, step
     size, custom aggregator, Byzantine robust aggregation, weighted average, stepsize
@@ -36,25 +36,17 @@ explanation/limits.md:
   no-clinical-use: FDA, CE mark, MDR, certified, medical device, regulatory, production
   commercial-use-the-apache-license-and-the-weights-licences: licensing, company, open source, copyright, terms of use
   accuracy-and-alternatives: versus other frameworks, comparison, difference from Flower, NVFlare or OpenFL
-  no-ready-made-models-to-download: model zoo, download pretrained model, trained weights, nnU-Net weights
-  no-gui-3d-slicer-extension-or-interactive-annotation: >-
-    web interface, UI, frontend, labeling tool, create ground truth, DeepEdit, scribbles, prompts, SAM, napari
-  no-site-on-slurm-hpc-or-docker-compose: client in Docker, Singularity, Apptainer, Podman, supercomputer
-  no-built-in-detection-regression-or-survival-analysis: >-
-    object detection, bounding box, landmark, keypoint, tabular, XGBoost, scikit-learn, logistic regression, NLP, LLM,
-    time series, video, whole slide image, WSI, pathology, histology, YOLO, graph neural network, GNN, reinforcement
-    learning, recommender
-  no-image-to-image-translation-or-instance-segmentation: >-
-    registration, GAN, diffusion, generative, synthesis, denoising, super-resolution, reconstruction, panoptic, separate
-    touching objects
-  no-harmonization-of-scanners-combat: N4, bias correction, skull stripping, vendor, domain adaptation
-  no-ensembles-cascades-or-hyperparameter-search: >-
-    combine models, ensembling folds, average predictions, majority voting, low resolution cascade, AutoML, tuning, grid
-    search, find best configuration, merge multiple models
-  no-asynchronous-vertical-or-peer-to-peer-learning: >-
-    async, FedBuff, swarm, cyclic, P2P, blockchain, homomorphic encryption, heterogeneous models, knowledge
-    distillation, clustered
-  no-federated-analytics-or-unlearning: federated statistics, query, histogram, forget
+  features-that-fedward-lacks: >-
+    model zoo, download pretrained model, trained weights, nnU-Net weights, web interface, UI, frontend, labeling tool,
+    create ground truth, DeepEdit, scribbles, prompts, SAM, napari, client in Docker, Singularity, Apptainer, Podman,
+    supercomputer, object detection, bounding box, landmark, keypoint, tabular, XGBoost, scikit-learn, logistic
+    regression, NLP, LLM, time series, video, whole slide image, WSI, pathology, histology, YOLO, graph neural network,
+    GNN, reinforcement learning, recommender, registration, GAN, diffusion, generative, synthesis, denoising,
+    super-resolution, reconstruction, panoptic, separate touching objects, N4, bias correction, skull stripping, vendor,
+    domain adaptation, combine models, ensembling folds, average predictions, majority voting, low resolution cascade,
+    AutoML, tuning, grid search, find best configuration, merge multiple models, async, FedBuff, swarm, cyclic, P2P,
+    blockchain, homomorphic encryption, heterogeneous models, knowledge distillation, clustered, federated statistics,
+    query, histogram, forget, GUI, HPC, federated analytics, image-to-image translation
   untested-platforms: cloud, AWS, Azure, GCP, operating system
 
 explanation/privacy.md:
@@ -133,19 +125,22 @@ how-to/dicom.md:
 
 how-to/train.md:
   top: start training, run locally, single machine, command
-  training-time-how-long-does-it-take: duration, epoch time, estimated time, ETA
+  estimate-and-shorten-the-training-time: >-
+    duration, epoch time, estimated time, ETA, faster training, accelerate, reduce training time, number of workers,
+    threads, CPU cores, shared memory, shm, bus error, data loading, cache, slow epochs, takes too long, training
+    performance, throughput, how long does it take, speed up slow training
   where-the-global-model-is-saved: >-
     save aggregated model, output folder, output files, results directory, final weights, get trained model, pth, find
-    trained weights, model file
-  best-or-latest-checkpoint-and-how-often-one-is-saved: checkpoint frequency, interval, last epoch, every round
-  is-each-sites-clients-model-saved-after-each-round: >-
-    access client weights, local model, individual updates, how the server stores client weights
+    trained weights, model file, checkpoint frequency, interval, last epoch, every round, access client weights, local
+    model, individual updates, how the server stores client weights, best or latest checkpoint
   see-and-change-the-hyperparameters: >-
     view selected parameters, default settings, modify configuration, config, edit plans, override
-  learning-rate-optimizer-and-custom-loss: >-
-    loss function, lr scheduler, decay, Adam, SGD, cross-entropy, focal loss, Tversky, boundary loss, weight decay
-  class-weights-and-oversampling-in-multi-class-segmentation: >-
-    imbalanced labels, weighted loss, sampling strategy, rare class, sample weights, patch sampling
+  learning-rate-optimizer-and-loss: >-
+    loss function, lr scheduler, decay, Adam, SGD, cross-entropy, focal loss, Tversky, boundary loss, weight decay,
+    custom loss
+  oversample-small-regions: >-
+    imbalanced labels, weighted loss, sampling strategy, rare class, sample weights, patch sampling, class weights,
+    multi-class segmentation
   batch-size-patch-size-and-spacing: >-
     crop size, ROI size, input size, target spacing, voxel size, resolution, scan smaller than the patch, few slices
   length-of-training-number-of-rounds-epochs-and-steps: max epochs, iterations, local epochs, fewer epochs
@@ -165,12 +160,10 @@ how-to/train.md:
   start-from-an-initial-model-that-was-trained-elsewhere: >-
     load pretrained weights, initialize global model, initial parameters, existing checkpoint
   correct-predictions-and-train-again-active-learning: pseudo-labels, human in the loop, refine masks
-  train-on-a-gpu-or-the-cpu: choose GPU, specify device, GPU id, without GPU, mixed precision, AMP, fp16, half precision
-  use-multiple-gpus: multi-GPU, two GPUs, data parallel
+  train-on-a-gpu-or-the-cpu: >-
+    choose GPU, specify device, GPU id, without GPU, mixed precision, AMP, fp16, half precision, multi-GPU, two GPUs,
+    data parallel, multiple GPUs
   cuda-out-of-memory: OOM, VRAM, GPU memory usage, reduce memory, memory requirement, smaller or larger GPU
-  speed-up-slow-training: >-
-    faster training, accelerate, reduce training time, number of workers, threads, CPU cores, shared memory, shm, bus
-    error, data loading, cache, slow epochs, takes too long, training performance, throughput
   write-a-job-file: YAML configuration
   train-from-python-or-a-jupyter-notebook: programmatically, script instead of command line, ipynb
 
@@ -207,9 +200,9 @@ how-to/cluster-job.md:
   top: >-
     real-world deployment, multiple machines, different computers, multiple devices, remote clients, distributed setup,
     production, multi-party, two machines, deploy
-  select-the-sites-clients: choose specific clients, list connected clients, client status
-  how-many-sites-clients-are-supported: maximum number of clients, scalability, scale
-  sample-drop-or-exclude-clients-during-a-job: client selection, client sampling, fraction, subset of clients, random
+  select-the-sites: >-
+    choose specific clients, list connected clients, client status, maximum number of clients, scalability, scale,
+    client selection, client sampling, fraction, subset of clients, random, drop or exclude clients
   submit-a-job: job status, progress, launch
   download-the-model-and-the-report: retrieve results, get the model from the server
   pause-stop-or-cancel-a-running-job: abort, kill, terminate, delete job, delete task, shut down, suspend, delete model
@@ -268,7 +261,9 @@ how-to/predict.md:
   top: inference, apply trained model, segment new images, single image, unseen data
   check-the-results-and-their-uncertainty: confidence score, quality control, visualize predictions, overlay
   save-probabilities: softmax output, probability map, logits, soft prediction, segmentation threshold
-  measure-volumes: compute volume, calculate organ volume, lesion size, volumetry, statistics, area
+  measure-volumes: >-
+    compute volume, calculate organ volume, lesion size, volumetry, statistics, area, 3D printing, 3D model, rendering,
+    STL, OBJ
   get-a-mask-for-each-overlapping-structure: separate file per class, binary masks
   explain-a-classifier-with-heat-maps-saliency: >-
     Grad-CAM, GradCAM, CAM, explainability, interpretability, attention, activation map
@@ -279,9 +274,8 @@ how-to/predict.md:
     rotated, misaligned output, wrong orientation, output size differs from input, original spacing
   segment-dicom-files-and-write-dicom-seg-or-rtstruct: >-
     export RT Struct, DICOM output, inference on dcm files, send results to a PACS
-  export-a-3d-surface-mesh-stl-or-obj: 3D printing, 3D model, rendering
-  predict-many-scans-with-the-model-loaded-once-batch-inference: multiple images, whole folder, bulk
-  online-inference-for-scans-that-arrive-one-by-one: serve, serving, REST API, TorchServe, Triton, real time
+  predict-many-scans: multiple images, whole folder, bulk, batch inference
+  predict-scans-that-arrive-one-by-one: serve, serving, REST API, TorchServe, Triton, real time, online inference
   speed-up-slow-inference: faster prediction, inference time, latency, disable TTA
   run-inference-on-the-cpu: predict without GPU
   out-of-memory-during-inference: prediction killed, RAM, OOM, large volume, lack of memory
@@ -295,9 +289,9 @@ how-to/symptoms.md:
   top: FAQ, common problems, error, does not work, help, fails, cannot train
   training-does-not-start-or-a-job-stays-pending: >-
     job not starting, waiting for clients, queued, nothing happens, job does not run, client not starting
-  a-site-client-cannot-connect-to-the-hub-server: >-
+  a-site-cannot-connect-to-the-hub: >-
     connection refused, connection failed, connection reset, gRPC unavailable, unreachable, DNS, cannot resolve
-    hostname, connection timeout, socket closed
+    hostname, connection timeout, socket closed, client, server
   ssl-or-tls-handshake-error: certificate verify failed, x509, self-signed certificate, unknown authority
   training-hangs-or-a-round-is-stuck: freezes, frozen, stalls, deadlock, no progress, waits forever
   training-is-too-slow-or-gpu-utilization-is-low: GPU usage, GPU idle, CPU bottleneck
@@ -351,7 +345,7 @@ how-to/hub-admin.md:
   uninstall: remove, delete everything
 
 how-to/operate-a-hub.md:
-  add-a-hospital-client: >-
+  add-a-hospital: >-
     new client, register, invite, enroll, provision, onboard, client certificate, party, organization, collaborator,
     participant, join, private key
   remove-a-hospital: revoke, ban, delete client, delete an organization, party, collaborator, participant
@@ -402,8 +396,7 @@ reference/methods.md:
     intensity normalization, z-score, HU window, window level, clipping, cropping, interpolation, padding
   network-architectures-2d-and-3d-u-nets: number of parameters, model size, deep supervision, instance normalization
   loss-function-and-optimizer: negative loss, Dice loss, default loss
-  steps-and-weights-of-unequal-sites-clients: >-
-    client weighting, aggregation weights, different dataset sizes, more clients
+  steps-and-weights-of-unequal-sites: client weighting, aggregation weights, different dataset sizes, more clients
   sliding-window-and-test-time-augmentation-tta: patch overlap, stride, tiling, stitching
   post-processing-largest-connected-component: postprocessing, fill holes
   metrics-dice-hausdorff-distance-hd95-and-surface-dice: >-
