@@ -1,4 +1,8 @@
-"""The records of a run's output folder: `result.json`, `metrics.jsonl`, `rounds.jsonl` and others."""
+"""The records of a run's output folder: `result.json`, `metrics.jsonl`, `rounds.jsonl` and others.
+
+Stored forms, and figures that follow from them alone, belong here. `observation` writes the records, and `report`
+interprets them.
+"""
 
 from fedward_cli.records.baselines import BaselineRun, Baselines, read_baselines
 from fedward_cli.records.compared import ComparedScore

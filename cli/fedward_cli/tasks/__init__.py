@@ -1,4 +1,8 @@
-"""What the commands do differently for each built-in task."""
+"""What the commands do differently for each built-in task.
+
+Each task is a row, so that no command asks which task it is. `fedward_protocol.tasks` has the rows that all parts
+share.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Connect the caches, reconcilers and controllers of each role."""
+"""Connect the caches, reconcilers and controllers of each role.
+
+Only wiring belongs here. The decisions are in `hub` and `site`.
+"""
 
 from datetime import UTC, datetime
 

@@ -1,1 +1,4 @@
-"""The rules for training and evaluation that both tasks share."""
+"""The rules for training and evaluation that both tasks share.
+
+They only choose settings. The code that trains is in `fedward_imaging.training`.
+"""
