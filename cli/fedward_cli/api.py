@@ -32,7 +32,7 @@ from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.plan import notes
 from fedward_cli.local.request import Request
 from fedward_cli.local.run import run_local, run_training
-from fedward_cli.prediction.results import PredictedClass, PredictedRegion, Prediction, Predictions
+from fedward_cli.prediction.results import PatientPrediction, PredictedClass, PredictedRegion, Prediction, Predictions
 from fedward_cli.records import REPORT, RESULT, ComparedScore, Result, read_result, read_rounds, scores_of
 from fedward_cli.report.data import overall_curves
 from fedward_cli.report.paired.tables import notes_on, summary_parts, tables_of
@@ -49,6 +49,7 @@ __all__ = [
     "ComparisonFailedError",
     "InputError",
     "Measurement",
+    "PatientPrediction",
     "PredictedClass",
     "PredictedRegion",
     "Prediction",

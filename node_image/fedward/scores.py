@@ -28,6 +28,9 @@ class CaseScores:
     `subgroups` has each case's value in the columns of `evaluation.subgroups`. The built-in segmentation sets `drawn`,
     by region: whether each case's label has it, or None if its site does not draw that region.
     At an external site, `notes` has each case's signs that its scan does not suit the model, as code and sentence.
+
+    If the built-in classifier's classes belong to patients, each case here is a patient. `scans` then has the scores
+    of their single scans, which serve only the site's own table and pictures.
     """
 
     cases: list[str]
@@ -41,15 +44,46 @@ class CaseScores:
     subgroups: dict[str, list[str | None]] | None = None
     drawn: dict[str, list[bool | None]] | None = None
     notes: list[list[tuple[str, str]]] | None = None
+    scans: CaseScores | None = None
+
+    @property
+    def of_scans(self) -> CaseScores:
+        """The scores with a case for each scan, also if the job scores patients."""
+        return self.scans or self
 
     def to_json(self) -> str:
         """Serialise the scores."""
-        return json.dumps({name: value for name, value in vars(self).items() if value is not None})
+        return json.dumps(self, default=_given_fields)
 
     @classmethod
     def from_json(cls, text: str | bytes) -> CaseScores:
         """Read the result of `to_json`."""
-        return cls(**json.loads(text))
+        fields = {**json.loads(text)}
+        if "scans" in fields:
+            fields["scans"] = cls(**fields["scans"])
+        return cls(**fields)
+
+    def with_notes(self, notes: list[list[tuple[str, str]]]) -> CaseScores:
+        """Return the scores with the notes on each scan. A patient has the notes of all their scans."""
+        if self.scans is None:
+            return replace(self, notes=notes)
+        of_patients: dict[str, list[tuple[str, str]]] = {patient: [] for patient in self.patients}
+        for patient, own in zip(self.scans.patients, notes, strict=True):
+            of_patients[patient] += own
+        return replace(self, notes=list(of_patients.values()), scans=self.scans.with_notes(notes))
+
+    def with_subgroups(self, subgroups: dict[str, list[str | None]]) -> CaseScores:
+        """Return the scores with each scan's subgroups. A patient is in a subgroup only if all of their scans are."""
+        if self.scans is None:
+            return replace(self, subgroups=subgroups)
+        of_patients = {}
+        for column, groups in subgroups.items():
+            common: dict[str, str | None] = {}
+            for patient, group in zip(self.scans.patients, groups, strict=True):
+                if common.setdefault(patient, group) != group:
+                    common[patient] = None
+            of_patients[column] = [common[patient] for patient in self.patients]
+        return replace(self, subgroups=of_patients, scans=self.scans.with_subgroups(subgroups))
 
     def only(self, kept: Sequence[bool]) -> CaseScores:
         """Return the scores of the cases for which `kept` is true."""
@@ -59,8 +93,12 @@ class CaseScores:
                 return {name: of_kept(each) for name, each in column.items()}
             return None if column is None else list(compress(column, kept))
 
-        by_case = vars(self).keys() - {"classes", "thresholds"}
-        return replace(self, **{name: of_kept(getattr(self, name)) for name in by_case})
+        by_case = vars(self).keys() - {"classes", "thresholds", "scans"}
+        rest = replace(self, **{name: of_kept(getattr(self, name)) for name in by_case})
+        if self.scans is None:
+            return rest
+        remaining = set(rest.patients)
+        return replace(rest, scans=self.scans.only([patient in remaining for patient in self.scans.patients]))
 
     def histograms(self) -> dict[str, Histogram]:
         """Return, by class, the histogram of a classifier's predicted probabilities."""
@@ -157,6 +195,10 @@ def classification(
         return Scores(replace(single, values={"accuracy": _accuracy(single), **single.values}))
     except ValueError as error:
         raise _refused(f"fedward.classification(): {error}") from error
+
+
+def _given_fields(scores: CaseScores) -> dict[str, Any]:
+    return {name: value for name, value in vars(scores).items() if value is not None}
 
 
 def _accuracy(single: CaseScores) -> list[float]:

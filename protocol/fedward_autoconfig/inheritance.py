@@ -28,7 +28,14 @@ from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
 from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 _ARGUMENTS_OF_AXES = ("spatial_dims", "slice_axis", "mirror_axis")
-_COMPARED_IN_PARTS = ("model.network.args", "data.regions", "data.targets", "training.mirror", "training.normalization")
+_COMPARED_IN_PARTS = (
+    "model.network.args",
+    "data.regions",
+    "data.targets",
+    "data.positiveShares",
+    "training.mirror",
+    "training.normalization",
+)
 """The fields of which only some entries affect a model's predictions."""
 _ARGUMENTS_OF_TRAINING = ("trained_blocks",)
 """The arguments of a network that affect only its training, and not its predictions."""
@@ -114,7 +121,8 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
     """Copy an earlier plan's targets to a job that has none, and their classes to targets that list no classes.
 
     A model's outputs are matched to classes by position. A job that trains may still have other targets or classes.
-    The label of the lesion is copied too, because it decides which files of a dataset are read.
+    The label of the lesion is copied too, because it decides which files of a dataset are read. A job with the same
+    targets also gets `data.classLevel`.
 
     Raises:
         ConfigurationError: classes are in another order, or a job that only evaluates has other targets or classes.
@@ -142,6 +150,8 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
     if targets != draft.get("data.targets"):
         draft.overwrite("data.targets", targets, REASON)
     inherit_field(draft, "data.lesion", plan.data.lesion)
+    if not has_other_outputs and plan.data.classifies_patients:
+        inherit_field(draft, "data.classLevel", plan.data.class_level)
     _inherit_task(draft, task)
 
 
@@ -168,7 +178,7 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
         theirs |= _arguments(earlier.plan, plan)
     if not only_evaluates:  # the weights are the same without these
         del own["training.fitWindows"], own["training.robustScaling"], own["training.mirrorPrediction"]
-        del own["data.decisionWeights"]
+        del own["data.decisionWeights"], own["data.classLevel"]
         own.pop("training.mirror", None)
         own.pop("model.network.args.mirror_axis", None)
     if plan.training.initial_outputs:  # the task has its own words for a change of regions
@@ -285,6 +295,7 @@ def _preparation(plan: Plan) -> dict[str, Any]:
         "model.network.name": (plan.model.network or Network()).name,
         "data.modalities": [channel_name(name) for name in plan.data.modalities],
         "data.decisionWeights": plan.data.decision_weights or None,
+        "data.classLevel": plan.data.class_level or "scan",
         "training.resize": bool(training.resize),
         "training.fitWindows": bool(training.fit_windows),
         "training.robustScaling": bool(training.robust_scaling),

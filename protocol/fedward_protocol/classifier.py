@@ -209,10 +209,27 @@ def explained_class(probabilities: Iterable[float], predicted: int) -> int:
 
 
 def given_thresholds(data: Data) -> dict[str, float]:
-    """Return the decision thresholds that a job sets in `data.targets`, by the name that scores use for the class."""
+    """Return the decision thresholds that a plan fixes, by the name that scores use for the class.
+
+    A target's own `threshold` takes precedence over its entry in `data.positiveShares`.
+    """
     targets = data.targets or ()
-    given = {each.key: targets[each.target].threshold for each in scored_classes(targets)}
-    return {key: threshold for key, threshold in given.items() if threshold is not None}
+    given = {}
+    for each in scored_classes(targets):
+        target = targets[each.target]
+        if target.threshold is not None:
+            given[each.key] = target.threshold
+        elif share := threshold_from_share(data, target):
+            given[each.key] = share
+    return given
+
+
+def threshold_from_share(data: Data, target: Target) -> float | None:
+    """Return a target's entry in `data.positiveShares` if that is its threshold, and otherwise None."""
+    if target.threshold is not None:
+        return None
+    shares = {class_name(name): share for name, share in (data.positive_shares or {}).items()}
+    return shares.get(class_name(target.name))
 
 
 def show_choice(classes: Sequence[str], weights: Sequence[float] | None) -> str:
@@ -262,6 +279,7 @@ def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[st
     """Yield the path of each invalid or contradictory field of a classification job, with cause and remedy."""
     yield from _target_conflicts(data)
     yield from (("data.decisionWeights", text) for text in _faults_of_weights(data))
+    yield from (("data.positiveShares", text) for text in _faults_of_shares(data))
     network = model.network or Network()
     known = network_names(lambda row: row.task.has_targets)
     if network.name not in known:
@@ -348,6 +366,16 @@ def _faults_of_weights(data: Data) -> Iterator[str]:
             yield f"{name} has two classes, so it takes no weights; set its threshold in data.targets"
         elif classes and unknown:
             yield f"{name} has no class {unknown[0]}; use one of {', '.join(classes)}"
+
+
+def _faults_of_shares(data: Data) -> Iterator[str]:
+    targets = {class_name(target.name): target for target in data.targets or ()}
+    for name in data.positive_shares or ():
+        target = targets.get(class_name(name))
+        if target is None:
+            yield f"{name} is no target; use one of {', '.join(each.name for each in targets.values())}"
+        elif len(target.classes or ()) > 2:
+            yield f"{name} has more than two classes, so it takes no threshold; use data.decisionWeights"
 
 
 def _head_conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:

@@ -136,6 +136,10 @@ def check(
     threads: Threads = 2,
     targets: Targets = None,
     lesion: Lesion = None,
+    class_level: Annotated[
+        str | None,
+        typer.Option(metavar="LEVEL", help="With --target, whom a class describes: scan or patient (data.classLevel)."),
+    ] = None,
 ) -> None:
     """Summarise a dataset, and list its problems and how to fix them. Exits with 1 if any case is unusable."""
     from fedward_cli.data.check import check_folders
@@ -148,8 +152,10 @@ def check(
         raise InputError(f"--html {html}: name a file that ends in .html, in a folder that exists")
     if lesion is not None and not targets:
         raise InputError("--lesion needs the column of classes; add it, as in --target diagnosis")
+    if class_level is not None and not targets:
+        raise InputError("--class-level needs the column of classes; add it, as in --target diagnosis")
     with progress_bar():
-        section = data_section(layout, patient_pattern, lesion)
+        section = data_section(layout, patient_pattern, lesion, class_level)
         report = check_folders(folders, section, threads, targets=wanted_targets(targets or ()))
     typer.echo(report.json() if as_json else check_text(report))
     if html:

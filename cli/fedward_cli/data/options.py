@@ -35,17 +35,20 @@ def parse_target(option: str) -> tuple[str, tuple[str, ...]]:
     return name, classes
 
 
-def data_section(layout: str, patient_pattern: str | None, lesion: str | None = None) -> Data:
-    """Build a job's `data` section from `--format`, `--patient-pattern` and `--lesion`, or raise an InputError."""
+def data_section(
+    layout: str, patient_pattern: str | None, lesion: str | None = None, class_level: str | None = None
+) -> Data:
+    """Build a job's `data` section from the options of the same names and `--format`, or raise an InputError."""
     if layout == "files":
         raise InputError("--format files: only its training program can read such a dataset; choose another format")
     try:
         re.compile(patient_pattern or "")
         fields = {"dataset": "local", "format": layout, "patientPattern": patient_pattern, "lesion": lesion}
-        return Data.model_validate(fields)
+        return Data.model_validate(fields | {"classLevel": class_level})
     except re.error as error:
         raise InputError(f"--patient-pattern is not a valid regular expression: {error}") from None
     except ValidationError as error:
         first = error.errors()[0]
-        option = {"format": "--format", "lesion": "--lesion"}.get(str(first["loc"][0]), "--patient-pattern")
+        options = {"format": "--format", "lesion": "--lesion", "classLevel": "--class-level"}
+        option = options.get(str(first["loc"][0]), "--patient-pattern")
         raise InputError(f"{option}: {first['msg']}") from None

@@ -18,6 +18,7 @@ from fedward_cli.jobs.findings import DataFinding
 from fedward_cli.report.class_table import TABULATED
 from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.account import Account, Role
+from fedward_imaging.datasets.patient_classes import PATIENT_LEVEL_ADVICE
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
 from fedward_protocol.datasets.notices import NoticeCode
@@ -91,6 +92,8 @@ def survey_facts(found: Survey) -> Iterator[Fact]:
         source = f", {found.account.sources['patients']}" if found.account else ""
         yield "patients", f"{found.statistics.patients}{source}"
         yield from _statistics(found.statistics)
+    if found.suits_patient_level:
+        yield "level", PATIENT_LEVEL_ADVICE
     if found.account:
         yield from _account(found.account)
 

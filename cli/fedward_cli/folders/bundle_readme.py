@@ -76,6 +76,16 @@ It classifies the largest lesion with the label {label}. Add `--masks FOLDER` to
 `mask="mask.png"` to `predict` and `pictures`. If your masks have other labels too, add `mask_values=[2]` with the
 lesion's value.
 """
+_PATIENTS = """
+## The model classifies patients
+
+Its scores and its threshold apply to the mean of the logits of all of a patient's scans:
+
+    classifier.predict_patient(classifier.pictures(scan) for scan in ["tile-1.png", "tile-2.png"])
+
+To get the same from `classifier.network()`, average the logarithms of the scans' probabilities, and apply a softmax to
+each target.
+"""
 
 
 def segmentation_readme(plan: Plan) -> str:
@@ -97,6 +107,8 @@ def classifier_readme(plan: Plan) -> str:
         f"- {escape_markdown(target.name)}: {_names(target.classes or ())}" for target in plan.data.targets or ()
     )
     details = _CLASSIFIER.format(channels=_names(plan.data.modalities), targets="\n".join(targets))
+    if plan.data.classifies_patients:
+        details += _PATIENTS
     if plan.data.lesion:
         details += _LESION.format(label=escape_markdown(plan.data.lesion))
     return _START.format(name=plan.job.name) + details

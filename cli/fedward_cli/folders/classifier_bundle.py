@@ -33,6 +33,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
         "patch": plan.training.patch,
         "slice_axis": architecture.slice_axis,
         "lesion": plan.data.lesion,
+        "class_level": plan.data.class_level or "scan",
         "depth": architecture.depth,
         "multi_level": architecture.multi_level,
         "is_frozen": architecture.is_frozen,

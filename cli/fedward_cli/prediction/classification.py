@@ -1,8 +1,12 @@
-"""`fedward predict` for a classifier: one row of `predictions.csv` for each scan, and a page of heat maps."""
+"""`fedward predict` for a classifier: one row of `predictions.csv` for each scan, and a page of heat maps.
+
+If the classes belong to patients, `patient-predictions.csv` has a row for each of them.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -21,12 +25,14 @@ from fedward_cli.prediction.lesion_masks import LesionMasks
 from fedward_cli.prediction.log import Log
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.output import SCRATCH_PREFIX, first_file, note_of
+from fedward_cli.prediction.scan_patients import find_patients
 from fedward_cli.prediction.writer import Writer, settings_of
 from fedward_cli.records.result import ClassifiedTarget
 from fedward_cli.report.thresholds import RULE, tabulated, threshold_table
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.unlabelled import with_distinct_names
 from fedward_protocol import classifier
+from fedward_protocol.files import write_file
 from fedward_protocol.plan import Target
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.spreadsheets import exact_csv_text
@@ -35,6 +41,7 @@ if TYPE_CHECKING:
     from fedward_imaging.classification.predictor import Prediction, Predictor
 
 TABLE = "predictions.csv"
+PATIENT_TABLE = "patient-predictions.csv"
 
 
 def predict(model: TrainedModel, options: Options) -> bool:
@@ -46,6 +53,9 @@ def predict(model: TrainedModel, options: Options) -> bool:
     table = _check_options(options)
     found = find_inputs(model, options.inputs, options.rules)
     cases = _named_after_files(found.cases)
+    classifies_patients = model.plan.data.classifies_patients
+    patients = find_patients(cases, options, model.plan.data) if classifies_patients else None
+    patient_table = options.out / PATIENT_TABLE
     page_file = options.out / PAGE
     masks = _find_masks(model, options, found.cases)
     settings = settings_of(model, options.rules, *([masks.settings] if masks else []))
@@ -67,14 +77,22 @@ def predict(model: TrainedModel, options: Options) -> bool:
         page.add(case.name, prediction)
         return _result(case, prediction, targets)
 
+    patient_table.unlink(missing_ok=True)  # an earlier one would not belong to the new results
     scans = writer.predict(predict_one, page, log, predictor.device.type, predictor.assumptions)
     are_synthetic = all(map(is_synthetic, options.inputs))
     facts = {"files": found.files, "channels": ", ".join(model.plan.data.modalities), "decision": ". ".join(rules)}
     warnings = [*(masks.warnings if masks else ()), *predictor.assumptions, *found.omissions]
     page.write(page_file, facts, warnings, predictor.gaps, is_synthetic=are_synthetic)
-    writer.finish(exact_csv_text(_rows(scans, targets)))
+    if patients is not None:
+        log.patients += _classify_patients(scans, patients, predictor, targets)
+        text = exact_csv_text(_patient_rows(log.patients, targets))
+        write_file(patient_table, text.encode(errors="backslashreplace"))
+    writer.finish(exact_csv_text(_rows(scans, targets, patients)))
     for assumption in predictor.assumptions:
         log.note(assumption)
+    if patients is not None:
+        classified = sum(bool(each.classes) for each in log.patients)
+        log.say(f"classified {classified} of {len(log.patients)} patients, for research only: {patient_table}")
     log.say(f"classified {log.written} of {len(cases)} scans, for research only: {table}")
     log.show_doubts(predictor.gaps)
     log.say(f"open {page_file}{'' if are_synthetic else ' (contains patient images)'}")
@@ -121,6 +139,7 @@ def _rule_lines(model: TrainedModel, rules: Sequence[str]) -> list[str]:
             classes=target.classes or (),
             threshold=chosen.get(number),
             is_threshold_given=target.threshold is not None,
+            is_threshold_share=classifier.threshold_from_share(model.plan.data, target) is not None,
         )
         for number, target in enumerate(model.plan.data.targets or ())
     ]
@@ -137,6 +156,8 @@ def _decision_rules(model: TrainedModel) -> Iterator[str]:
         classes = target.classes or ()
         if number in thresholds:
             source = "chosen on the validation set" if target.threshold is None else "set in the job"
+            if classifier.threshold_from_share(model.plan.data, target):
+                source = "from its share of the study's cases"
             threshold = classifier.show_threshold(thresholds[number])
             rule = f"{classes[1]} if its probability is at least {threshold} (the threshold {source})"
             yield f"{target.name}: {rule}, otherwise {classes[0]}"
@@ -170,11 +191,35 @@ def _predict(predictor: Predictor, case: Case, out: Path, masks: LesionMasks | N
 
 
 def _result(case: Case, prediction: Prediction, targets: Sequence[Target]) -> results.Prediction:
-    classes = {
+    classes = _classes(prediction, targets)
+    notes = tuple(prediction.warnings)
+    return results.Prediction(case.name, Path(first_file(case)), notes, classes=classes, logits=prediction.logits)
+
+
+def _classes(prediction: Prediction, targets: Sequence[Target]) -> dict[str, results.PredictedClass]:
+    return {
         target.name: results.PredictedClass(name, dict(zip(target.classes or (), probabilities, strict=True)))
         for target, name, probabilities in zip(targets, prediction.classes, prediction.probabilities, strict=True)
     }
-    return results.Prediction(case.name, Path(first_file(case)), tuple(prediction.warnings), classes=classes)
+
+
+def _classify_patients(
+    scans: Sequence[results.Prediction], patients: Mapping[str, str], predictor: Predictor, targets: Sequence[Target]
+) -> Iterator[results.PatientPrediction]:
+    """Yield each patient's result from their scans that have one. `patients` has the patient by the scan's name."""
+    by_patient = defaultdict(list)
+    for scan in scans:
+        if scan.case in patients:
+            by_patient[patients[scan.case]].append(scan)
+    for patient, own in sorted(by_patient.items()):
+        logits = [scan.logits for scan in own if scan.failure is None]
+        classes = _classes(predictor.predict_patient(logits), targets) if logits else {}
+        notes = []
+        if failed := len(own) - len(logits):
+            notes.append(f"{failed} of {len(own)} scans failed, and are left out")
+        if flagged := sum(bool(scan.notes) for scan in own):
+            notes.append(f"{flagged} of {len(own)} scans are flagged for review in {TABLE}")
+        yield results.PatientPrediction(patient, len(logits), classes, tuple(notes))
 
 
 def _columns(targets: Sequence[Target]) -> Iterator[str]:
@@ -184,9 +229,25 @@ def _columns(targets: Sequence[Target]) -> Iterator[str]:
         yield from (f"probability{infix}_{name}" for name in target.classes or ())
 
 
-def _rows(scans: Sequence[results.Prediction], targets: Sequence[Target]) -> Iterator[list[object]]:
+def _cells(classes: Mapping[str, results.PredictedClass], columns: Sequence[str]) -> Sequence[object]:
+    cells = [cell for each in classes.values() for cell in (each.name, *each.probabilities.values())]
+    return cells or [""] * len(columns)
+
+
+def _rows(
+    scans: Sequence[results.Prediction], targets: Sequence[Target], patients: Mapping[str, str] | None
+) -> Iterator[list[object]]:
     columns = list(_columns(targets))
-    yield ["case", *columns, "scan", "note"]
+    yield ["case", *columns, "scan", "note", *([] if patients is None else ["patient"])]
     for result in scans:
-        cells = [cell for each in result.classes.values() for cell in (each.name, *each.probabilities.values())]
-        yield [result.case, *(cells or [""] * len(columns)), str(result.scan), note_of(result)]
+        row = [result.case, *_cells(result.classes, columns), str(result.scan), note_of(result)]
+        if patients is not None:
+            row.append(patients.get(result.case, ""))
+        yield row
+
+
+def _patient_rows(patients: Sequence[results.PatientPrediction], targets: Sequence[Target]) -> Iterator[list[object]]:
+    columns = list(_columns(targets))
+    yield ["patient", *columns, "scans", "note"]
+    for result in patients:
+        yield [result.patient, *_cells(result.classes, columns), result.scans, ". ".join(result.notes)]

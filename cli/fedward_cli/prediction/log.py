@@ -13,7 +13,7 @@ from rich.progress import MofNCompleteColumn, Progress
 from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.errors import printable
 from fedward_cli.prediction.output import first_file
-from fedward_cli.prediction.results import Prediction
+from fedward_cli.prediction.results import PatientPrediction, Prediction
 from fedward_imaging.datasets.cases import Case
 
 _MAX_ERRORS = 10
@@ -26,12 +26,14 @@ class Log:
 
     Attributes:
         scans: The result for each scan so far.
+        patients: The result for each patient, if the model's classes belong to patients.
         warnings: The messages that concern no single result.
         failed: The number of scans that have no result.
     """
 
     def __init__(self, *, quiet: bool = False) -> None:
         self.scans: list[Prediction] = []
+        self.patients: list[PatientPrediction] = []
         self.warnings: list[str] = []
         self.failed = 0
         self._console = Console(stderr=True, quiet=quiet, force_jupyter=False)

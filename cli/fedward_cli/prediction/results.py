@@ -48,6 +48,7 @@ class Prediction:
         label_map: the file of a segmentation's label map.
         regions: a segmentation's regions, by name.
         classes: a classifier's classes, by the name of their target.
+        logits: a classifier's outputs: one for a target with two classes, and otherwise one for each class.
     """
 
     case: str
@@ -57,6 +58,24 @@ class Prediction:
     label_map: Path | None = None
     regions: dict[str, PredictedRegion] = field(default_factory=dict)
     classes: dict[str, PredictedClass] = field(default_factory=dict)
+    logits: tuple[float, ...] = field(default=(), repr=False, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class PatientPrediction:
+    """The result for one patient, from a classifier with `data.classLevel: patient`.
+
+    Attributes:
+        patient: the patient's name, as the input declares it.
+        scans: the number of scans whose logits were averaged.
+        classes: the classes by the name of their target; empty if all of the patient's scans have failed.
+        notes: the reasons why the result needs a review.
+    """
+
+    patient: str
+    scans: int
+    classes: dict[str, PredictedClass]
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,8 +86,10 @@ class Predictions:
         folder: the folder with all files that were written.
         scans: the result for each scan, in the order of the table.
         warnings: what concerns no single result, such as files that were left out and checks that the model lacks.
+        patients: the result for each patient, if the model's classes belong to patients.
     """
 
     folder: Path
     scans: tuple[Prediction, ...] = field(repr=False)
     warnings: tuple[str, ...]
+    patients: tuple[PatientPrediction, ...] = field(default=(), repr=False)

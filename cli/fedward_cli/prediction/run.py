@@ -25,4 +25,4 @@ def predict_with(model: Path, options: Options) -> Predictions:
         raise InputError("--masks: applies to a classifier that was trained with --lesion; leave it out")
     with output_folder(options.out, options.inputs):
         import_module(f"fedward_cli.prediction.{task.name}").predict(trained, options)
-    return Predictions(options.out, tuple(options.log.scans), tuple(options.log.warnings))
+    return Predictions(options.out, tuple(options.log.scans), tuple(options.log.warnings), tuple(options.log.patients))

@@ -86,6 +86,12 @@ def confusions(scores: Iterable[Score]) -> dict[Key, Confusion]:
     return {key: Confusion(**found) for key, found in sides.items()}
 
 
+def accuracy_of(matrices: Iterable[Confusion]) -> Estimate:
+    """Return the share of correct predictions, given the matrix of every class of one target."""
+    found, missed = zip(*(_right_and_wrong(each.sensitivity) for each in matrices), strict=True)
+    return _share(list(found), list(missed))
+
+
 def _size(side: Score | None) -> int:
     return (side.cases or side.patients or 0) if side else 0
 

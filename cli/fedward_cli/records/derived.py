@@ -7,7 +7,7 @@ from dataclasses import asdict
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
-from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, confusions
+from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, accuracy_of, confusions
 from fedward_cli.records.scores import UNBOUNDED, Score
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.intervals import Estimate, macro_average, weighted_share
@@ -25,18 +25,30 @@ _WHOLE = 1e-3
 def with_derived(scores: Sequence[Score], classification: Classification | None) -> tuple[Score, ...]:
     """Return the scores with predictive values, the AUC within sites and the balanced accuracy added.
 
-    With a single binary target, the accuracy is recomputed from the confusion matrix.
+    With a single target, the accuracy is that of the confusion matrix.
     """
     is_binary = classification is not None and [len(each.classes) for each in classification.targets] == [2]
     matrices = confusions(scores)
     if is_binary and matrices:
         scores = [each for each in scores if each.metric != ACCURACY or each.statistic == "gain"]
+    elif classification is not None and len(classification.targets) == 1:
+        scores = [_accuracy_by_cases(each, matrices) if each.metric == ACCURACY else each for each in scores]
     reported = {each.metric for each in scores}
     added = [each for matrix in matrices.values() for each in matrix.figures() if is_binary or each.metric != ACCURACY]
     added += _within_sites(scores, matrices)
     added += _balanced_accuracies(scores, classification)
     taken = {name: POOLED + name for name in reported - ({ACCURACY} if is_binary else set())}
     return (*scores, *(each.model_copy(update={"metric": taken.get(each.metric, each.metric)}) for each in added))
+
+
+def _accuracy_by_cases(accuracy: Score, matrices: Mapping[Key, Confusion]) -> Score:
+    """Replace a mean over patients by the accuracy of the confusion matrix, unless that lacks a withheld class."""
+    of_classes = [
+        each for (split, site, _), each in matrices.items() if (split, site) == (accuracy.split, accuracy.site)
+    ]
+    if not accuracy.averages_within_patients or sum(each.positives for each in of_classes) != accuracy.cases:
+        return accuracy
+    return accuracy.model_copy(update={"statistic": "pooled", "patients": None, **asdict(accuracy_of(of_classes))})
 
 
 def has_exclusive_classes(scores: Iterable[Score], site: str) -> bool:

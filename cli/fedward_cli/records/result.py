@@ -247,6 +247,8 @@ class ClassifiedTarget(Record):
     """Whether the plan states the threshold, so that this job's validation cases did not choose it."""
     weights: tuple[Amount, ...] | None = Field(None, exclude_if=lambda value: value is None)
     """Of more than two classes, the factor on each one's probability in the decision; None if all count the same."""
+    is_threshold_share: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether the threshold is the positive class's share of the cases, from `data.positiveShares`."""
 
     @property
     def choice(self) -> str:
@@ -268,14 +270,15 @@ class Classification(TaskRecord):
     """The class names as the job spells them, by the `label` of their scores."""
     lesion: str | None = Field(None, exclude_if=lambda value: not value)
     """The label of the masks whose lesion the model classifies; None if it classifies whole scans."""
+    classifies_patients: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether the classes belong to patients, so that the `cases` of every score are patients."""
 
     def summary(self) -> str:
         scans = "2D images" if self.dimensions == 2 else "volumes"
-        return (
-            f"A classifier of a masked lesion ({self.lesion}) in {scans}."
-            if self.lesion
-            else f"A classifier of {scans}."
-        )
+        inputs = f"a masked lesion ({self.lesion}) in {scans}" if self.lesion else scans
+        if self.classifies_patients:
+            return f"A classifier of patients, which averages its logits for {inputs}."
+        return f"A classifier of {inputs}."
 
     @property
     def decision_rule(self) -> Classification:
@@ -435,6 +438,11 @@ class Result(Record):
     def counted(self) -> str:
         """The unit of the scores' sample sizes: "patient", or "case" if a site has not declared its cases' patients."""
         return "case" if self.sites_with(Trait.PATIENTS_UNDECLARED) else "patient"
+
+    @property
+    def case_noun(self) -> str:
+        """What one scored case is for a reader: "patient" if the classes belong to patients, and otherwise "case"."""
+        return "patient" if self.decision_rule and self.decision_rule.classifies_patients else "case"
 
     def sites_with(self, trait: Trait) -> tuple[str, ...]:
         """Return the names of the sites whose datasets have the property `trait`, such as unannotated slices."""

@@ -28,6 +28,8 @@ class Score(Record):
 
     counted: ClassVar[str] = "patient"
     """The unit that the field `patients` counts: "patient" or "case"."""
+    case_noun: ClassVar[str] = "case"
+    """The unit that the field `cases` counts: "case" or "patient"."""
 
     split: Split
     site: str = ""
@@ -57,6 +59,11 @@ class Score(Record):
     lesion_definition: Count | None = None
     """The `LESION_DEFINITION` of a lesion-wise score; None for that of version 0.9, and for all other scores."""
 
+    @property
+    def averages_within_patients(self) -> bool:
+        """Whether each patient counts once in this mean, although some of them have several cases."""
+        return self.statistic == "mean" and bool(self.patients and self.cases) and self.patients != self.cases
+
 
 def with_clinical_scores_last(scores: Iterable[Score]) -> tuple[Score, ...]:
     """Order a segmentation's scores. Programs read them by position, so the rows of a later release come last."""
@@ -67,6 +74,12 @@ class ScoreOfCases(Score):
     """A score whose sample size counts cases, because a dataset does not declare the patient of each case."""
 
     counted: ClassVar[str] = "case"
+
+
+class ScoreOfPatients(Score):
+    """A score of a classifier whose classes belong to patients, so that each scored case is a patient."""
+
+    case_noun: ClassVar[str] = "patient"
 
 
 class SubgroupScore(Score):

@@ -32,10 +32,13 @@ def confusion_matrices(split: SplitScores, result: Result) -> list[Matrix]:
     if matrix := split.matrices.get(("", "")):
         negative, positive = split.two_classes
         found, missed, cleared, mistaken = _cells(matrix)
-        header = [f"ground truth ({'patients' if matrix.sides[0].has_noise else 'cases'})", f"predicted {positive}"]
+        unit = "patient" if matrix.sides[0].has_noise else result.case_noun
+        header = [f"ground truth ({unit}s)", f"predicted {positive}"]
         rows = [[positive, found, missed], [negative, mistaken, cleared]]
         return [Matrix(Table([*header, f"predicted {negative}"], rows))]
-    return [Matrix(_table(each), (*_gaps(each), *_kappa(each))) for each in matrices_of(split, result)]
+    return [
+        Matrix(_table(each, result.case_noun), (*_gaps(each), *_kappa(each))) for each in matrices_of(split, result)
+    ]
 
 
 def matrices_of(split: SplitScores, result: Result) -> list[ClassMatrix]:
@@ -47,7 +50,7 @@ def matrices_of(split: SplitScores, result: Result) -> list[ClassMatrix]:
     return list(class_matrices(split.matrices, mistakes, split.labels, sites, result.decision_rule))
 
 
-def _table(matrix: ClassMatrix) -> Table:
+def _table(matrix: ClassMatrix, unit: str) -> Table:
     rows = []
     for label, name in matrix.names.items():
         is_withheld = bool(matrix.without(label))
@@ -57,7 +60,7 @@ def _table(matrix: ClassMatrix) -> Table:
         cells = [_range(*matrix.limits(label, called)) for called in matrix.names]
         rows.append([name + _PARTIAL * is_withheld, *cells, f"{matrix.cases(label):,}"])
     corner = f"true {matrix.target or 'class'}"
-    return Table([corner, *(f"predicted {name}" for name in matrix.names.values()), "cases"], rows)
+    return Table([corner, *(f"predicted {name}" for name in matrix.names.values()), f"{unit}s"], rows)
 
 
 def _range(least: int, most: int) -> str:

@@ -71,9 +71,10 @@ class JoinedFolds:
         """Return a classifier's number of cases of each class at each site, over the test sets of all folds."""
         if not self._board or not (table := scored_classes(self._board[0])):
             return None
+        counted = f"The test {self._result.case_noun}s of all folds together"
         if all(map(self._is_whole, self._parts.values())):
-            return SiteClasses(table, "The test cases of all folds together. A dash means none.")
-        return SiteClasses(table, "The test cases of all folds together, except those whose scores a site withheld.")
+            return SiteClasses(table, f"{counted}. A dash means none.")
+        return SiteClasses(table, f"{counted}, except those whose scores a site withheld.")
 
     def notes(self) -> Iterator[str]:
         """Yield what the joined scores leave out, and what they rest on."""

@@ -10,7 +10,7 @@ from fedward_cli.records import SPLITS, Result, Score, Split, scores_of
 from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, confusions
 from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes
 from fedward_cli.records.metrics import OF_SITES, split_name
-from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, ScoreOfCases
+from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, ScoreOfCases, ScoreOfPatients
 from fedward_cli.report import wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
@@ -43,6 +43,7 @@ class SplitScores:
         self.split = split
         self.term = wording.split_term(split, result)
         self.meaning = wording.meaning(split, result)
+        self.case_noun = result.case_noun
         self._result = result
         self._scores = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
         self._gains = [each for each in scores if each.statistic == "gain"]
@@ -150,14 +151,29 @@ class SplitScores:
         return name + wording.in_unit(metric, self._result)
 
     def overview(self) -> Table:
-        """Return a row for each metric."""
-        rows = [[self.name(score.metric), figure(score), wording.basis(score)] for score in self.overall]
-        has_intervals = any(score.low is not None for score in self.overall)
-        return Table(["metric", "value (95% CI)" if has_intervals else "value", "basis"], rows)
+        """Return a row for each metric, except those of `overview_of_patients`."""
+        return self._overview("metric", [score for score in self.overall if not self.is_apart(score.metric)])
+
+    def overview_of_patients(self) -> Table:
+        """Return a row for each metric that counts patients, if the others count cases."""
+        scores = [score for score in self.overall if self.is_apart(score.metric)]
+        return self._overview("metric, averaged within each patient", scores)
+
+    def is_apart(self, metric: str) -> bool:
+        """Return whether a metric counts patients beside a classifier's scores of cases, and needs its own table."""
+        overall = self.get("", metric)
+        scores = [overall] if overall else [self.get(site, metric) for site in self.sites]
+        return bool(self.matrices) and any(score.averages_within_patients for score in scores if score)
+
+    def _overview(self, heading: str, scores: list[Score]) -> Table:
+        rows = [[self.name(score.metric), figure(score), wording.basis(score)] for score in scores]
+        has_intervals = any(score.low is not None for score in scores)
+        return Table([heading, "value (95% CI)" if has_intervals else "value", "basis"], rows)
 
     def by_site(self) -> Table:
         """Return a table with a row for each site, and a column for each of the most relevant metrics."""
         of_sites = [metric for metric in self.metrics if any(self.get(site, metric) for site in self.sites)]
+        of_sites = [metric for metric in of_sites if self.is_apart(metric) == self.is_apart(self.main[0])]
         columns = list(dict.fromkeys([self.main, *((metric, "") for metric in of_sites)]))[:_MAX_COLUMNS]
         rows = []
         for site in self.sites:
@@ -328,6 +344,8 @@ def scoreboard(result: Result) -> list[SplitScores]:
     undeclared = result.sites_with(Trait.PATIENTS_UNDECLARED)
     of_cases = {"", *undeclared} if undeclared else set()
     scores = [ScoreOfCases(**dict(score)) if score.site in of_cases else score for score in scores_of(result)]
+    if result.case_noun == "patient":
+        scores = [ScoreOfPatients(**dict(score)) for score in scores]
     measured = {score.split for score in scores if (score.site or score.has_noise) and score.statistic != "gain"}
     return [
         SplitScores(split, [score for score in scores if score.split == split], result)

@@ -29,7 +29,8 @@ def site_classes(out: Path, board: Sequence[SplitScores] = ()) -> SiteClasses | 
         return SiteClasses(table, "The table counts training and validation cases. A dash means at most one patient.")
     validation = next((each for each in board if each.split == "validation"), None)
     if validation and (table := scored_classes(validation)):
-        return SiteClasses(table, "The table counts validation cases only. A dash means none, or a withheld count.")
+        counted = f"The table counts validation {validation.case_noun}s only."
+        return SiteClasses(table, f"{counted} A dash means none, or a withheld count.")
     return None
 
 

@@ -69,8 +69,9 @@ class _Group:
         if not text:
             return _NOT_KNOWN
         if self.positives is not None:
+            counts_cases = self.cases and not self.has_noise
             text += (
-                f" ({self.positives:,} positive)" if self.has_noise else f" ({plural(self.positives, 'positive case')})"
+                f" ({plural(self.positives, 'positive case')})" if counts_cases else f" ({self.positives:,} positive)"
             )
         return f"about {text}" if self.has_noise else text
 
@@ -189,6 +190,10 @@ def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> _Gr
     has_noise = any(score.has_noise for score in own)
     if has_noise and matrix and len(matrix.sides) < 2:
         return _Group(has_noise=True)
+    if any(score.case_noun == "patient" for score in own):
+        # The scores show no number of scans, and a test has no other source for it.
+        patients = cases or max(score.patients or 0 for score in own)
+        return _Group(None, patients or None, matrix.positives if matrix else None, has_noise)
     return _Group(max(cases, stated) or None, patients or None, matrix.positives if matrix else None, has_noise)
 
 

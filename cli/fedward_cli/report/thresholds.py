@@ -31,4 +31,6 @@ def threshold_table(targets: Iterable[ClassifiedTarget]) -> Table:
 def _source(target: ClassifiedTarget) -> str:
     if target.threshold is None:
         return "the default, because none could be chosen"
+    if target.is_threshold_share:
+        return "the positive class's share of the cases"
     return "fixed in advance" if target.is_threshold_given else "Youden's index on the validation set"

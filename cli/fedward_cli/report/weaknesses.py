@@ -150,8 +150,8 @@ def _unlearnt_classes(split: SplitScores) -> str:
 
 def _found(share: Score) -> str:
     if share.cases is None or share.error_bound:
-        return f"about {100 * share.value:.0f} % of its cases"
-    return f"{round(share.value * share.cases):,} of {plural(share.cases, 'case')}"
+        return f"about {100 * share.value:.0f} % of its {share.case_noun}s"
+    return f"{round(share.value * share.cases):,} of {plural(share.cases, share.case_noun)}"
 
 
 def _too_large(split: SplitScores) -> str:

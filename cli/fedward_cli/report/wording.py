@@ -98,6 +98,8 @@ def decisions(result: Result) -> list[str]:
         rule = "0.5, the default, because no threshold could be chosen on the validation set"
         if target.threshold is not None and target.is_threshold_given:
             rule = f"{show_threshold(target.threshold)}, a threshold that was fixed before this job"
+        elif target.threshold is not None and target.is_threshold_share:
+            rule = f"{show_threshold(target.threshold)}, which is its share of the cases"
         elif target.threshold is not None:
             rule = f"{show_threshold(target.threshold)}, the threshold that maximises Youden's index"
             rule += " on the validation set"
@@ -174,9 +176,11 @@ def plural(count: int, noun: str) -> str:
 
 def size(score: Score, counted: str = "") -> str:
     """Return a score's sample size as text, such as "12 patients"."""
+    if score.statistic == "pooled" and score.cases:
+        return plural(score.cases, score.case_noun)  # a sensitivity also has its patients, but counts each case
     if score.patients:
         return f"{'about ' if score.has_noise else ''}{plural(score.patients, counted or score.counted)}"
-    return plural(score.cases, "case") if score.cases else "unknown"
+    return plural(score.cases, score.case_noun) if score.cases else "unknown"
 
 
 def basis(score: Score, stratum: str = "site") -> str:
@@ -191,10 +195,11 @@ def basis(score: Score, stratum: str = "site") -> str:
 
 
 def _formation(score: Score, stratum: str) -> str:
+    compared = f"{score.case_noun}s compared within each {stratum}"
     if score.statistic == "within sites":
-        return f"cases compared within each {stratum}, {size(score)}{', with noise' if score.has_noise else ''}"
+        return f"{compared}, {size(score)}{', with noise' if score.has_noise else ''}"
     if score.statistic == "mean of classes" and score.metric == WITHIN_SITES:
-        return f"cases compared within each {stratum}, mean of the classes{', with noise' if score.has_noise else ''}"
+        return f"{compared}, mean of the classes{', with noise' if score.has_noise else ''}"
     if score.has_noise:
         averaged = ["mean of the classes"] if score.statistic == "mean of classes" else []
         counted = [size(score)] if score.patients else []
@@ -203,7 +208,7 @@ def _formation(score: Score, stratum: str) -> str:
         how = "the mean over the sites" if score.statistic == "mean of sites" else "pooled, mean of the classes"
         return f"{how}, {size(score)}" if score.cases else how
     if score.statistic == "pooled":
-        return f"pooled over {plural(score.cases or 0, 'case')}"
+        return f"pooled over {plural(score.cases or 0, score.case_noun)}"
     if score.patients:
         return f"mean of {size(score)}"
     return f"one site, {size(score)}" if score.cases else "one site"

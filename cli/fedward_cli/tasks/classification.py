@@ -35,6 +35,8 @@ def _classes(plan: Plan, listed: Callable[[list[str]], str]) -> str:
 
 def _purpose(plan: Plan, listed: Callable[[list[str]], str]) -> str:
     source = f"what a scan's mask marks as {listed([plan.data.lesion])}" if plan.data.lesion else "a scan"
+    if plan.data.classifies_patients:
+        source += ", averaged over each patient's scans"
     return f"predicts {listed([target.name for target in plan.data.targets or ()])} from {source}"
 
 
@@ -63,12 +65,14 @@ def _describe(plan: Plan, thresholds: Thresholds) -> Classification:
                 threshold=by_target.get(number),
                 is_threshold_given=target.threshold is not None,
                 weights=weights.get(number),
+                is_threshold_share=classifier.threshold_from_share(plan.data, target) is not None,
             )
             for number, target in enumerate(targets)
         ),
         dimensions=3 if classifier.has_volumes(plan.training) else 2,
         labels={each.key: prefixes[each.target] + classes[each.target][each.position] for each in scored},
         lesion=plan.data.lesion,
+        classifies_patients=plan.data.classifies_patients,
     )
 
 

@@ -22,7 +22,9 @@ _LABELS = {
     "data.testFraction": "test",
     "data.fold": "test",
     "data.fitSplit": "fitted split",
+    "data.classLevel": "class level",
     "data.decisionWeights": "class weights",
+    "data.positiveShares": "threshold",
     "model.script.entry": "program",
     "model.network.name": "network",
     "model.network.args.trained_blocks": "tuned blocks",
@@ -51,6 +53,7 @@ _LABELS = {
 """The fields that matter, in the order of the table. Those that a plan lacks or ignores get no row."""
 _TURNED_OFF: dict[str, object] = {
     "data.decisionWeights": {},
+    "data.positiveShares": {},
     "training.proximal": 0,
     "training.resize": False,
     "transport.encoding": "fp32",
@@ -151,6 +154,9 @@ def _value(field: str, value: Any, plan: Mapping[str, Any]) -> str:
         return f"{100 * value:.3g} % of patients"
     if field == "data.decisionWeights":
         return f"up to {max((each for own in value.values() for each in own.values()), default=1):g}"
+    if field == "data.positiveShares":
+        lowest, highest = min(value.values()), max(value.values())
+        return f"{lowest:g}" if lowest == highest else f"{lowest:g} to {highest:g}"
     if field == "data.fold":
         return f"fold {value['number']} of {value['count']}"
     if field in _SIZES:

@@ -206,6 +206,11 @@ def _further_scores(split: SplitScores, result: Result) -> list[Score]:
     return others
 
 
+def _metrics(split: SplitScores, scores: Sequence[Score]) -> Iterator[str | Table]:
+    rows = [[split.name(score.metric), wording.figure(score), wording.basis(score)] for score in scores]
+    yield from _first_rows(Table(["", "", ""], rows), _MAX_METRICS)
+
+
 def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
     """Yield the lines with a split's scores over all sites."""
     if split.headline:
@@ -221,8 +226,10 @@ def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
     if labels := _by_label(split, result):
         yield f"  {labels}"
     others = _further_scores(split, result)
-    rows = [[split.name(score.metric), wording.figure(score), wording.basis(score)] for score in others]
-    yield from _first_rows(Table(["", "", ""], rows), _MAX_METRICS)
+    yield from _metrics(split, [score for score in others if not split.is_apart(score.metric)])
+    if of_patients := [score for score in others if split.is_apart(score.metric)]:
+        yield "  Averaged within each patient:"
+        yield from _metrics(split, of_patients)
     if gains := split.gains():
         yield _gain(split, gains[0])
         yield f"  {STEPS_ALONE}"

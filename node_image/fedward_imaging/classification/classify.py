@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import sys
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from pkgutil import resolve_name
 from types import SimpleNamespace
@@ -28,7 +28,7 @@ from fedward_imaging.classification.backbone import Backbone, is_published
 from fedward_imaging.classification.head import logits_of, pooled
 from fedward_imaging.classification.layers import Layers
 from fedward_imaging.classification.lesion_crop import crop_around, pictures_of_crop
-from fedward_imaging.classification.logistic import Floats, log_probabilities
+from fedward_imaging.classification.logistic import Floats, log_probabilities, patient_logits
 from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork, TunedHead
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets.voxels.lesion_box import largest_lesion
@@ -88,8 +88,23 @@ class Classifier:
         Raises:
             ValueError: the files do not suit the model.
         """
+        return self._decide(self._logits(self.pictures(*files, mask=mask, mask_values=mask_values)))
+
+    def predict_patient(self, scans: Iterable[torch.Tensor]) -> dict[str, dict[str, Any]]:
+        """Return the same as `predict` for a patient, given the result of `pictures` for each of their scans.
+
+        Raises:
+            ValueError: there is no scan, or the model's classes belong to single scans.
+        """
+        if self._settings.get("class_level") != "patient":
+            raise ValueError("the model's classes belong to single scans; use predict")
+        logits = [self._logits(pictures)[0] for pictures in scans]
+        if not logits:
+            raise ValueError("the patient has no scan; give at least one")
+        return self._decide(patient_logits(np.stack(logits))[None])
+
+    def _decide(self, logits: Floats) -> dict[str, dict[str, Any]]:
         settings = self._settings
-        logits = self._logits(self.pictures(*files, mask=mask, mask_values=mask_values))
         if not np.isfinite(logits).all():
             raise ValueError("the model's output is not finite; check the scan for NaN")
         results = {}

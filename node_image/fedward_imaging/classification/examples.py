@@ -103,7 +103,7 @@ def write_examples(
     weights = weights_by_target(plan.data)
 
     held_out = split.test if plan.only_tests else split.validation
-    predicted = _stored_probabilities(scores, plan) if scores else {}
+    predicted = _stored_probabilities(scores.of_scans, plan) if scores else {}
     if not predicted:
         for example in evenly(held_out, _MAX_VOLUMES if has_volumes(plan.training) else _MAX_PICTURES):
             pictures = pictures_of_scan(read_case(dataset.folder, example.kept, dataset.channels), plan)

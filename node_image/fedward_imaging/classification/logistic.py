@@ -29,6 +29,14 @@ def log_probabilities(logits: Floats, counts: Sequence[int]) -> list[Floats]:
     return found
 
 
+def patient_logits(of_scans: Floats) -> Floats:
+    """Return a patient's logits, which are the mean of their scans' logits (scans, logits).
+
+    A maximum would grow with the number of scans. Attention and weights were not clearly better than the mean.
+    """
+    return np.asarray(np.mean(of_scans, axis=0, dtype=np.float64))
+
+
 def log_losses(logits: Floats, classes: Classes, counts: Sequence[int]) -> Floats:
     """Return each case's cross-entropy, summed over its known targets."""
     losses = np.zeros(len(logits))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -15,7 +15,7 @@ from fedward_imaging.classification.head_check import check_of_head
 from fedward_imaging.classification.heat_maps import HeatMap, class_direction, heat_map
 from fedward_imaging.classification.inference import LinearClassifier, load_classifier
 from fedward_imaging.classification.lesion_window import read_window
-from fedward_imaging.classification.logistic import log_probabilities
+from fedward_imaging.classification.logistic import Floats, log_probabilities, patient_logits
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
@@ -40,6 +40,7 @@ class Prediction:
     probabilities: list[list[float]]
     warnings: list[str]
     scan: Scan | Images | None = field(default=None, compare=False, repr=False)
+    logits: tuple[float, ...] = ()
 
 
 class Predictor:
@@ -98,13 +99,20 @@ class Predictor:
         logits = self._run(partial(self._model.logits, inputs))
         if not np.isfinite(logits).all():
             raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")
+        return replace(self._decide(logits), warnings=warnings, scan=scan)
+
+    def predict_patient(self, logits: Sequence[Sequence[float]]) -> Prediction:
+        """Classify a patient, given the `logits` of the prediction of each of their scans."""
+        return self._decide(patient_logits(np.array(logits)))
+
+    def _decide(self, logits: Floats) -> Prediction:
         probabilities = [np.exp(each[0]) for each in log_probabilities(logits[None], self._counts)]
         predicted = []
         for target, classes in enumerate(classifier.classes_of(self._plan.data)):
             threshold = self._thresholds.get(target)
             position = classifier.predicted_class(probabilities[target], threshold, self._weights.get(target))
             predicted.append(classes[position])
-        return Prediction(predicted, [each.tolist() for each in probabilities], warnings, scan)
+        return Prediction(predicted, [each.tolist() for each in probabilities], [], logits=tuple(logits.tolist()))
 
     def explain(self, scan: Scan | Images, target: int, position: int) -> HeatMap:
         """Return where a scan shows evidence for the class at `position` of the job's target number `target`."""

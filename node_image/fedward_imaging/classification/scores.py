@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+from collections import defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -11,7 +13,14 @@ import numpy as np
 import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.classification.cases import classes_in
-from fedward_imaging.classification.logistic import UNKNOWN, Floats, log_losses, log_probabilities
+from fedward_imaging.classification.logistic import (
+    UNKNOWN,
+    Classes,
+    Floats,
+    log_losses,
+    log_probabilities,
+    patient_logits,
+)
 from fedward_imaging.datasets.classified_cases import Example
 from fedward_protocol.classifier import logit_counts, predicted_class, scored_classes, weights_by_target
 from fedward_protocol.plan import Plan
@@ -24,7 +33,8 @@ def score_cases(logits: Sequence[Floats], examples: Sequence[Example[Any]], plan
     """Return AUC, accuracy and log loss, given each case's logits.
 
     A case is scored only on the targets for which its class is known. If the job adds noise to its scores, a logit that
-    is not finite counts as zero, because an error could reveal one patient.
+    is not finite counts as zero, because an error could reveal one patient. If the classes belong to patients,
+    the scores are those of patients.
 
     Raises:
         RefusedError: TRAINING_FAILED if a logit is not finite in a job without such noise.
@@ -38,17 +48,37 @@ def score_cases(logits: Sequence[Floats], examples: Sequence[Example[Any]], plan
         stacked = np.where(np.isfinite(stacked), stacked, 0)
     if not np.isfinite(stacked).all():
         raise RefusedError(Reason.TRAINING_FAILED, "the model's output is not finite; lower training.optimizer.lr")
-    counts = logit_counts(plan.data)
     classes = classes_in(examples)
+    patients = [example.patient for example in examples]
+    of_scans = _score(stacked, classes, [example.case.name for example in examples], patients, plan)
+    if not plan.data.classifies_patients:
+        return of_scans
+    of_patients = _score_patients(stacked, classes, patients, plan)
+    return fedward.Scores(replace(of_patients.single, scans=of_scans.single))
+
+
+def _score_patients(logits: Floats, classes: Classes, patients: Sequence[str], plan: Plan) -> fedward.Scores:
+    """Return the scores with a case for each patient, given the logits, the classes and the patient of each scan."""
+    rows = defaultdict(list)
+    for row, patient in enumerate(patients):
+        rows[patient].append(row)
+    averaged = np.stack([patient_logits(logits[own]) for own in rows.values()])
+    # A patient's known classes agree, and `UNKNOWN` is below all of them.
+    known = np.stack([classes[own].max(axis=0) for own in rows.values()])
+    return _score(averaged, known, list(rows), list(rows), plan)
+
+
+def _score(logits: Floats, classes: Classes, names: list[str], patients: list[str], plan: Plan) -> fedward.Scores:
+    counts = logit_counts(plan.data)
     is_known = classes != UNKNOWN
-    probabilities = [np.exp(each) for each in log_probabilities(stacked, counts)]
+    probabilities = [np.exp(each) for each in log_probabilities(logits, counts)]
     weights = weights_by_target(plan.data)
     predicted = np.empty_like(classes)
     for target, cases in enumerate(probabilities):
         predicted[:, target] = [predicted_class(case, None, weights.get(target)) for case in cases]
     values = {
         "accuracy": (predicted == classes).sum(axis=1) / is_known.sum(axis=1),
-        "log_loss": log_losses(stacked, classes, counts) / is_known.sum(axis=1),
+        "log_loss": log_losses(logits, classes, counts) / is_known.sum(axis=1),
     }
     scored = scored_classes(plan.data.targets or ())
     labels: Any = classes[:, 0]
@@ -60,8 +90,8 @@ def score_cases(logits: Sequence[Floats], examples: Sequence[Example[Any]], plan
     return fedward.classification(
         np.stack([probabilities[each.target][:, each.position] for each in scored], axis=1),
         labels,
-        cases=[example.case.name for example in examples],
-        patients=[example.patient for example in examples],
+        cases=names,
+        patients=patients,
         classes=[each.key for each in scored],
         values=values,
     )

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import logging
+from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Generic
@@ -11,12 +12,19 @@ from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.job_cases import Split, cases_of_job
 from fedward_imaging.datasets.opening import CheckedDataset, PlacedCase, open_dataset
+from fedward_imaging.datasets.patient_classes import (
+    check_patient_classes,
+    check_patients_are_declared,
+    patients_with_two_classes,
+)
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.checks import check
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,15 +47,37 @@ def examples_of_job(checked: CheckedDataset[T]) -> Split[Example[T]]:
 
     A case that lacks the job's lesion loses its classes, but is still counted. The job chooses the lesion's label and
     the split, so a number without such cases would show who has that finding.
+
+    Raises:
+        RefusedError: as `cases_of_job`, or the dataset does not suit `data.classLevel`.
     """
     targets = checked.dataset.selection.targets or {}
+    unclear = _unclear_patients(checked)
 
     def as_example(placed: PlacedCase[Any]) -> PlacedCase[Example[T]]:
-        case = replace(placed.case, classes={}) if NoticeCode.LESION_ABSENT in placed.checked.findings else placed.case
+        case = placed.case
+        if NoticeCode.LESION_ABSENT in placed.checked.findings or placed.patient in unclear:
+            case = replace(case, classes={})
         example = Example(case, placed.patient, _positions(case, targets), placed.checked.kept)
         return replace(placed, checked=replace(placed.checked, case=case, kept=example))
 
     return cases_of_job(CheckedDataset(checked.dataset, [as_example(each) for each in checked.cases]))
+
+
+def _unclear_patients(checked: CheckedDataset[Any]) -> Container[str]:
+    """Check a dataset against `data.classLevel`, and return the patients whose class counts as unknown."""
+    selection = checked.dataset.selection
+    if not selection.data.classifies_patients:
+        return ()
+    if not selection.counts_empty_targets:
+        check_patient_classes(checked)
+        return ()
+    # A private job goes on, because no noise would cover a refusal that one patient's classes have caused.
+    check_patients_are_declared(checked)
+    patients = patients_with_two_classes(checked.used)
+    for patient, target in patients.items():
+        _log.warning("the scans of patient %s differ in %s, so the patient's classes count as unknown", patient, target)
+    return patients
 
 
 def load_examples(

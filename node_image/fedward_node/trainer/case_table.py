@@ -20,6 +20,8 @@ _ERROR = "label_error"
 """A classifier's column: the largest distance between a probability and its label."""
 _SCAN_NOTES = "scan_notes"
 """An external site's column: why a scan may not suit the model."""
+_OF_PATIENT = "patient_probability_"
+"""The start of the columns with the probabilities of a scan's patient, if the classes belong to patients."""
 
 
 def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation, findings: Sequence[CaseFinding] = ()) -> bytes:
@@ -38,10 +40,8 @@ def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation, finding
     if findings:
         rows = _with_findings(rows, findings)
         columns = list(dict.fromkeys(["case", "patient", "split", *columns, "doubt", "note"]))
-    if _SCAN_NOTES in columns:
-        # A new column comes last, because programs may read the earlier ones by their position.
-        columns.remove(_SCAN_NOTES)
-        columns.append(_SCAN_NOTES)
+    # A new column comes last, because programs may read the earlier ones by their position.
+    columns.sort(key=lambda name: (name.startswith(_OF_PATIENT), name == _SCAN_NOTES))
 
     cells = [[row.get(column) for column in columns] for row in rows]
     return csv_text([columns, *cells]).encode("utf-8-sig", errors="backslashreplace")
@@ -55,6 +55,18 @@ def _with_findings(rows: list[dict[str, Any]], findings: Sequence[CaseFinding]) 
 
 
 def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:
+    rows = _rows_of_scans(split, scores.of_scans)
+    if scores.scans is None:
+        return rows
+    for name, found in scores.predictions().items():
+        patients = [scores.patients[position] for position in found.patients]
+        probabilities = dict(zip(patients, found.scores.tolist(), strict=True))
+        for row in rows:
+            row[f"{_OF_PATIENT}{name}"] = probabilities.get(row["patient"])
+    return rows
+
+
+def _rows_of_scans(split: str, scores: CaseScores) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = [
         {"case": case, "patient": patient, "split": split}
         for case, patient in zip(scores.cases, scores.patients, strict=True)

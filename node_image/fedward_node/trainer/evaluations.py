@@ -140,7 +140,8 @@ class Evaluations:
             self._table.unlink(missing_ok=True)
             return None
         if findings is not None and splits and is_fitted:
-            findings = revised(findings, splits, self._plan)
+            of_scans = {split: each.of_scans for split, each in splits.items()}
+            findings = revised(findings, of_scans, self._plan)
             write_file(self._findings, findings.model_dump_json(by_alias=True))
         write_file(self._table, case_table(splits, self._plan.evaluation, _dated(findings) if findings else ()))
         return self._table

@@ -26,6 +26,9 @@ def _conflicts(spec: FederatedJobSpec) -> Iterator[tuple[str, str]]:
         yield "data.format", "unlabelled needs a training program; add one, or set the format to auto"
     elif spec.data.is_unlabelled and spec.data.names_labels:
         yield "data.format", "unlabelled reads no labels; remove data.regions, data.targets and data.lesion"
+    if task is None and spec.data.classifies_patients:
+        # A program would report the scores of scans under a plan that promises those of patients.
+        yield "data.classLevel", "applies to the built-in classifier; remove it, and score patients in the program"
     yield from misplaced_fields(task, spec.sections)
     if task is not None:
         yield from rules_of(task).conflicts(_settings_of(spec))

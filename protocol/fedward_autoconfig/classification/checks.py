@@ -11,6 +11,7 @@ from fedward_autoconfig.spec.settings import Settings
 from fedward_protocol import classifier
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Plan
 
@@ -81,7 +82,8 @@ def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
     """Copy the earlier model's threshold to each target that has none."""
     for position, target in enumerate(draft.get("data.targets")):
         threshold = earlier.threshold_of(position)
-        if target.get("threshold") is None and threshold is not None:
+        has_share = class_name(target["name"]) in map(class_name, draft.get("data.positiveShares") or ())
+        if target.get("threshold") is None and not has_share and threshold is not None:
             target["threshold"] = threshold
             draft.record(f"data.targets[{position}].threshold", threshold, REASON)
 
@@ -94,11 +96,12 @@ def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabiliti
     for position, target in enumerate(plan.data.targets or ()):
         theirs = earlier.threshold_of(position)
         subject = f"the threshold of {target.name}"
-        if target.threshold is not None and theirs not in (None, target.threshold):
-            yield f"{subject} is {target.threshold:.3g}, but model.initial has {theirs:.3g}"
-        elif target.threshold is None and theirs is not None:
+        own = classifier.threshold_from_share(plan.data, target) or target.threshold
+        if own is not None and theirs not in (None, own):
+            yield f"{subject} is {own:.3g}, but model.initial has {theirs:.3g}"
+        elif own is None and theirs is not None:
             obstacle = capabilities.obstacle_to(Capability.THRESHOLD)
             statement = f"{subject} is chosen again, although model.initial has {theirs:.3g}"
             yield f"{statement}, because {obstacle}" if obstacle else Advice(statement, remedy)
-        elif target.threshold is None and len(target.classes or ()) == 2:
+        elif own is None and len(target.classes or ()) == 2:
             yield Advice(f"{subject} is chosen again, because none is recorded for model.initial", remedy)

@@ -17,6 +17,7 @@ from fedward_autoconfig.classification.picture_size import (
     choose_volume_size,
 )
 from fedward_autoconfig.classification.targets import choose_classes
+from fedward_autoconfig.classification.thresholds import choose_positive_shares
 from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.small_sites import chance_of_validation
@@ -40,6 +41,7 @@ from fedward_protocol.classifier import (
     refusal_of_volumes,
 )
 from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.networks.row import WholeBackbone
 from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
 from fedward_protocol.plan import Data, DifferentialPrivacy, Training
@@ -159,7 +161,8 @@ def _configure_frozen_blocks(
         _choose_private_head(draft, samples)
     elif architecture.is_frozen:
         _choose_levels(draft, architecture, samples, memory_gib)
-        _choose_exact_head(draft, samples)
+        _choose_exact_head(draft, pool, samples)
+        choose_positive_shares(draft, pool)
     else:
         _choose_fine_tuning(draft, architecture, samples, pictures, memory_gib)
     choose_score_noise(draft, CLASSIFICATION, max(samples))
@@ -292,10 +295,15 @@ def _case_features(draft: Draft, *, multi_level: bool | None = None) -> int:
     return case_features(data, Training(patch=draft.get("training.patch")), multi_level=multi_level)
 
 
-def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
+def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int]) -> None:
+    unit = "cases"
+    if draft.get("data.classLevel") == "patient":
+        # A further scan of a patient brings no further class, and so does not justify a weaker penalty.
+        unit = "patients"
+        samples = [estimate_training(site.patients, draft.held_out) for site in pool.sites.values()]
     given_rounds = draft.get("rounds.count")
     count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
-    reason = f"L2 penalties to try for about {sum(samples):,} training cases; validation selects the best"
+    reason = f"L2 penalties to try for about {sum(samples):,} training {unit}; validation selects the best"
     if not _can_count_on_validation(draft):
         # The aggregator would fall back to the middle penalty, so the other ones would only cost rounds.
         count = 1

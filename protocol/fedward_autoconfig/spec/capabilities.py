@@ -158,6 +158,9 @@ class Capability(Enum):
     )
     IMAGE_SIZE_RANGE = Requirement((0, 11), Provider.BOTH, "a range of image sizes", "training.imageSizeRange")
 
+    CLASS_LEVEL = Requirement((0, 12), Provider.BOTH, "a level for its classes", "data.classLevel")
+    POSITIVE_SHARES = Requirement((0, 12), Provider.BOTH, "a threshold from the classes' shares", "data.positiveShares")
+
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""
         return _is_needed(self.value, spec)

@@ -52,8 +52,9 @@ class Target(Frozen):
             Field(
                 ge=0,
                 le=1,
-                description="Of two classes, the probability from which the second is predicted. If left out, the "
-                "validation patients decide; a job that only evaluates has that of model.initial",
+                description="Of two classes, the probability from which the second is predicted. If left out, "
+                "data.positiveShares or else the validation patients decide; a job that only evaluates has that of "
+                "model.initial",
             ),
             AppliesTo(CLASSIFICATION),
         ]
@@ -204,6 +205,34 @@ class Data(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    class_level: (
+        Annotated[
+            Literal["scan", "patient"],
+            Field(
+                description="Whom a class describes. With patient, the logits of each patient's scans are averaged, "
+                "and scores and predictions count patients. If left out, each scan is scored on its own"
+            ),
+            AppliesTo(CLASSIFICATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    positive_shares: (
+        Annotated[
+            dict[_Spelling, Annotated[float, Field(gt=0, lt=1)]],
+            Field(
+                max_length=MOST_TARGETS,
+                description="For a target with two classes, the positive one's share of the cases, which becomes its "
+                "threshold. model.auto sets it for a linear head, and with {} the validation patients choose",
+            ),
+            AppliesTo(CLASSIFICATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def classifies_patients(self) -> bool:
+        """Whether a class belongs to the patient, so that all of a patient's scans get one prediction."""
+        return self.class_level == "patient"
 
     @property
     def is_unlabelled(self) -> bool:

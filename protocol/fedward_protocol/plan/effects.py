@@ -123,6 +123,8 @@ EFFECTS: Mapping[str, Effect] = {
     "data.lesion": Effect(Disclosure.ANY, SplitEffect.CASES, prediction=True),
     "data.unreadableCases": Effect(Disclosure.ANY, SplitEffect.CASES),
     "data.decisionWeights": _PREDICTION,
+    "data.positiveShares": _PREDICTION,
+    "data.classLevel": Effect(Disclosure.ANY, prediction=True, outputs=True),
     "data.labelValues": _TRAINING,
     "training.localEpochs": _TRAINING,
     "training.localSteps": _TRAINING,

@@ -368,8 +368,9 @@ spec:
                             maxLength: 64
                         threshold:
                           type: number
-                          description: 'Of two classes, the probability from which the second is predicted. If left out, the
-                            validation patients decide; a job that only evaluates has that of model.initial. Task: classification'
+                          description: 'Of two classes, the probability from which the second is predicted. If left out, data.positiveShares
+                            or else the validation patients decide; a job that only evaluates has that of model.initial. Task:
+                            classification'
                           minimum: 0
                           maximum: 1
                   lesion:
@@ -396,6 +397,26 @@ spec:
                         maximum: 1000000.0
                         minimum: 0
                         exclusiveMinimum: true
+                  classLevel:
+                    type: string
+                    description: 'Whom a class describes. With patient, the logits of each patient''s scans are averaged,
+                      and scores and predictions count patients. If left out, each scan is scored on its own. Task: classification.
+                      Your own MONAI bundle ignores it'
+                    enum:
+                    - scan
+                    - patient
+                  positiveShares:
+                    type: object
+                    description: 'For a target with two classes, the positive one''s share of the cases, which becomes its
+                      threshold. model.auto sets it for a linear head, and with {} the validation patients choose. Task: classification.
+                      Your own MONAI bundle ignores it'
+                    maxProperties: 32
+                    additionalProperties:
+                      type: number
+                      minimum: 0
+                      exclusiveMinimum: true
+                      maximum: 1
+                      exclusiveMaximum: true
               sites:
                 type: object
                 description: Participating sites
@@ -1837,7 +1858,10 @@ spec:
             || self.spec.data.lesion == oldSelf.spec.data.lesion)) && (has(self.spec.data.fitSplit) == has(oldSelf.spec.data.fitSplit)
             && (!has(self.spec.data.fitSplit) || self.spec.data.fitSplit == oldSelf.spec.data.fitSplit)) && (has(self.spec.data.decisionWeights)
             == has(oldSelf.spec.data.decisionWeights) && (!has(self.spec.data.decisionWeights) || self.spec.data.decisionWeights
-            == oldSelf.spec.data.decisionWeights)))) && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites)
+            == oldSelf.spec.data.decisionWeights)) && (has(self.spec.data.classLevel) == has(oldSelf.spec.data.classLevel)
+            && (!has(self.spec.data.classLevel) || self.spec.data.classLevel == oldSelf.spec.data.classLevel)) && (has(self.spec.data.positiveShares)
+            == has(oldSelf.spec.data.positiveShares) && (!has(self.spec.data.positiveShares) || self.spec.data.positiveShares
+            == oldSelf.spec.data.positiveShares)))) && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites)
             || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study) == has(oldSelf.spec.study) && (!has(self.spec.study)
             || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed) == has(oldSelf.spec.seed) && (!has(self.spec.seed)
             || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training) == has(oldSelf.spec.training) && (!has(self.spec.training)

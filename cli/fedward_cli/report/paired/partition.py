@@ -24,7 +24,7 @@ LIMITS = (
     "Each patient is scored once, by the model that was neither trained nor validated on them. The CIs ignore the "
     "variation from retraining, so they may be too narrow."
 )
-_READING = {"dataset", "format", "modalities", "regions", "patient_pattern", "targets", "lesion"}
+_READING = {"dataset", "format", "modalities", "regions", "patient_pattern", "targets", "lesion", "class_level"}
 """The fields of `data` that decide which patients a job finds, and what it scores."""
 
 
@@ -150,5 +150,5 @@ def _sizes(run: FoldRun) -> Iterator[tuple[str, int]]:
         tested = max((each.cases or 0 for each in scores if each.metric == run.result.main_metric), default=0)
         if members:
             yield site.name, len(members)
-        elif site.training_cases and site.validation_cases and tested:
+        elif site.training_cases and site.validation_cases and tested and not run.plan.data.classifies_patients:
             yield site.name, site.training_cases + site.validation_cases + tested

@@ -162,6 +162,8 @@ class Cohorts:
         size = self._size(token, "validation")
         if is_sample:
             all_cases = self._announced_in(token, "validation") or size.cases or 1
+            if plan.data.classifies_patients:
+                all_cases = size.patients or 1  # a site with more scans of each patient must not weigh more
             weight = sample_weight(received, leaving, plan.evaluation.metric, all_cases, token.min_cases)
             reduce_to_mean(leaving, plan.evaluation.metric, weight)
         self._departures.hide(received, leaving, token, "validation", size, is_sample=is_sample)

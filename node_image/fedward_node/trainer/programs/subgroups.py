@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from dataclasses import replace
 
 import fedward
 from fedward_imaging.datasets.tables.subgroups import read_subgroups
@@ -29,6 +28,6 @@ class CaseGroups:
         """Return `scores` with the subgroups of each scored case attached, such as its sex or scanner."""
         if not self._of_cases:
             return scores
-        cases = scores.single.cases
+        cases = scores.single.of_scans.cases
         subgroups = {column: [groups.get(case) for case in cases] for column, groups in self._of_cases.items()}
-        return fedward.Scores(replace(scores.single, subgroups=subgroups))
+        return fedward.Scores(scores.single.with_subgroups(subgroups))

@@ -42,6 +42,7 @@ OTHER_VALUES = {
     "data.regions": {"liver": ["liver"]},
     "data.targets": [{"name": "hiv"}],
     "data.lesion": "metastasis",
+    "data.classLevel": "patient",
     "data.patientPattern": "(.*)",
     "data.validationFraction": 0.205,
     "data.testFraction": 0.1,

@@ -1,0 +1,67 @@
+"""Let a linear head predict the positive one of two classes from that class's share of the cases.
+
+For calibrated probabilities, this threshold maximises the sum of sensitivity and specificity. The best threshold on the
+validation patients aims at the same, but depends on who was drawn. `python -m bench thresholds` compares the two.
+
+The share is one of scans also if the classes belong to patients, because the head's probabilities follow the scans that
+it was fitted to. The mean of a patient's logits keeps that offset.
+"""
+
+from __future__ import annotations
+
+from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import Draft
+from fedward_protocol.datasets.classes import class_name
+
+_MAX_UNCOUNTED = 0.1
+"""A share is known if the cases of a withheld class could enlarge the rarer class by at most this fraction."""
+
+
+def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
+    """Choose `data.positiveShares` for the targets with two classes whose shares the sites' statistics show."""
+    if draft.only_evaluates:
+        return  # the probabilities reflect the classes of the job that trained the model
+    if draft.has_noise:
+        return  # everyone with the model sees its threshold, and no noise covers the numbers behind it
+    if not draft.can_use(Capability.POSITIVE_SHARES):
+        return
+    if any(site.statistics is None for site in draft.site_sizes):
+        return  # a site trains on classes that it has not counted for the hub
+    shares = {}
+    for target in draft.get("data.targets"):
+        if len(target["classes"]) != 2 or target.get("threshold") is not None:
+            continue
+        if cases := _known_cases(pool, target["name"], target["classes"]):
+            shares[target["name"]] = threshold_for(*cases)
+    if shares:
+        reason = "the positive class's share of the cases; set it to {} to let the validation patients choose"
+        draft.choose("data.positiveShares", shares, reason)
+
+
+def threshold_for(negatives: int, positives: int) -> float:
+    """Return the share of the positive cases, rounded so that the share of the rarer class has two digits."""
+    rarer = float(f"{min(negatives, positives) / (negatives + positives):.2g}")
+    if positives <= negatives:
+        return rarer
+    return round(1 - rarer, 12)
+
+
+def _known_cases(pool: CombinedStatistics, target: str, classes: list[str]) -> tuple[int, int] | None:
+    """Return the numbers of negative and of positive cases at all sites, or None if too many are withheld."""
+    negatives = 0
+    positives = 0
+    uncounted = 0
+    for site in pool.sites.values():
+        found = site.target(target)
+        counts = {class_name(each.name): each.cases for each in found.classes} if found else {}
+        negative, positive = (counts.get(class_name(name)) for name in classes)
+        negatives += negative or 0
+        positives += positive or 0
+        if negative is None or positive is None:
+            # Any case outside the site's counts may have the class whose count is missing.
+            uncounted += site.cases - sum(filter(None, counts.values()))
+    rarer = min(negatives, positives)
+    if rarer == 0 or uncounted > _MAX_UNCOUNTED * rarer:
+        return None
+    return negatives, positives
