@@ -7,6 +7,7 @@ loopback and leave no process behind.
 from __future__ import annotations
 
 import json
+import math
 import os
 import statistics
 import subprocess
@@ -46,8 +47,8 @@ def _rows_of_size(names: list[str], size: str) -> Iterator[Row]:
 
     def round_seconds(name: str) -> float:
         runs[name].append(_measure(name, programs[name], sites, megabytes))
-        seconds, memory = runs[name][-1]
-        print(f"{name}: {seconds:.3g} s, {memory / 1e9:.3g} GB", file=sys.stderr, flush=True)
+        seconds, memory, cpu = runs[name][-1]
+        print(f"{name}: {seconds:.3g} s, {memory / 1e9:.3g} GB, {cpu:.3g} CPU s", file=sys.stderr, flush=True)
         return seconds
 
     if {"fedward", "flare"} <= runs.keys():
@@ -56,9 +57,11 @@ def _rows_of_size(names: list[str], size: str) -> Iterator[Row]:
     for name in names:
         if not runs[name]:
             round_seconds(name)
-        seconds, memory = map(statistics.median, zip(*runs[name], strict=True))
+        seconds, memory, cpu = map(statistics.median, zip(*runs[name], strict=True))
         yield Row(f"{FRAMEWORKS[name][0]}, {sites} sites x {megabytes} MB: round", seconds, "s")
         yield Row("    server memory", memory / 1e9, "GB")
+        if not math.isnan(cpu):
+            yield Row("    server's CPU time for a round", cpu, "s")
 
 
 def _install(requirement: str | None) -> Path:

@@ -1,5 +1,6 @@
-"""Start one framework in the namespaces of `bench.speed.compare`; print a round's seconds and the server's peak memory.
+"""Start one framework in the namespaces of `bench.speed.compare`; print what a round costs.
 
+That is its seconds, the server's peak memory, and the server's CPU seconds.
 Each driver returns a function that lists the server's processes. All processes end with this one.
 """
 
@@ -133,19 +134,39 @@ def beginnings():
     return sorted(max(times) for times in stamps.values() if len(times) == SITES)
 
 
+def cpu_seconds(pid):
+    """Return the CPU time of a process with all its threads; 0 if it has ended."""
+    with suppress(OSError):
+        user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+    return 0.0
+
+
+def cpu_of_round(spent_at):
+    """Return the CPU time of a round after the first, from the time spent when each number of rounds had begun."""
+    begun = [number for number in spent_at if number >= 2]
+    if len(begun) < 2:  # the rounds were shorter than the interval between two samples
+        return float("nan")
+    return (spent_at[max(begun)] - spent_at[min(begun)]) / (max(begun) - min(begun))
+
+
 def main():
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     STAMPS.touch()
     drivers = {driver.__name__: driver for driver in (fedward, flare, flower, flower_legacy)}
     list_server = drivers[sys.argv[1]]()
     memory = 0
-    while len(beginnings()) < ROUNDS:
+    spent, spent_at = defaultdict(float), {}
+    while ROUNDS not in spent_at:
         check_alive()
         server = list_server()
         for _ in range(10):
             memory = max(memory, sum(map(anonymous_memory, server)))
             time.sleep(0.05)
-    print(json.dumps([np.median(np.diff(beginnings())[1:]), memory]))
+        for pid in server:
+            spent[pid] = max(spent[pid], cpu_seconds(pid))
+        spent_at.setdefault(len(beginnings()), sum(spent.values()))
+    print(json.dumps([np.median(np.diff(beginnings())[1:]), memory, cpu_of_round(spent_at)]))
 
 
 if __name__ == "__main__":
