@@ -15,6 +15,7 @@ from fedward_cli.jobs.project import ENTRY, project_files
 from fedward_cli.jobs.site_folders import SITES_RULE, as_name
 from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
+from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.plan import metric_name
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
@@ -140,7 +141,7 @@ def _data_of(folder: Path) -> dict[str, Any]:
     """
     from fedward_imaging.datasets.description import DESCRIPTION, read_description
 
-    if not (folder / DESCRIPTION).exists():
+    if not is_present(folder / DESCRIPTION):
         return {}
     try:
         found = read_description(folder / DESCRIPTION)

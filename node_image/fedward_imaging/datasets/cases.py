@@ -187,6 +187,7 @@ class Notice:
     Attributes:
         setting: the line of dataset.json, or the files, that the remedy refers to.
         alternatives: the statements that `message` joins, if each of the cases has only some of them.
+        is_about_unread_file: a file that may declare patients or a split cannot be read, which concerns programs too.
     """
 
     code: str
@@ -196,6 +197,7 @@ class Notice:
     cases: tuple[str, ...] = ()
     setting: str = ""
     alternatives: tuple[str, ...] = ()
+    is_about_unread_file: bool = field(default=False, compare=False)
 
     @property
     def remedy_without_setting(self) -> str:

@@ -5,15 +5,15 @@ dataset.json names that channel under "resampleTo". The resampling itself happen
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.declared_files import read_own_description
 from fedward_imaging.datasets.description import DESCRIPTION, invalid, read_description
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.datasets.unopened import is_present
 
 
 def with_common_grid(folder: Folder) -> Folder:
@@ -46,9 +46,7 @@ def scans_with_common_grid(scans: Sequence[Case]) -> list[Case]:
 def declared_grid_channel(folder: Path) -> str:
     """Return "resampleTo" of the nearest dataset.json in or above a folder of scans to predict, or ""."""
     for each in (folder, *folder.parents):
-        if os.path.lexists(each / DESCRIPTION):
-            try:
-                return read_description(each / DESCRIPTION).grid_channel
-            except RefusedError:
-                return ""  # it may be another program's
+        if is_present(each / DESCRIPTION):
+            description = read_own_description(each / DESCRIPTION)
+            return description.grid_channel if description else ""
     return ""

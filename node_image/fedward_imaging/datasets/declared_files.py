@@ -17,12 +17,12 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import Folder, Notice
+from fedward_imaging.datasets.cases import PAIRS_FORMAT, Folder, Notice
 from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys, read_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.files import walk_with_lost
@@ -40,6 +40,7 @@ from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.unopened import RESTORE, why_unopened
+from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -59,6 +60,7 @@ class DeclaredFiles:
         has_damaged_classes: One of the `foreign` files may be a table of classes with a mistake.
         split_fault: The arguments of the error for a list of a split that cannot be opened.
         unopened: The other tables and lists that cannot be opened, each with the cause.
+        table_fault: The error of one of them that would have been searched for patients.
     """
 
     describes_patients: bool = False
@@ -67,17 +69,22 @@ class DeclaredFiles:
     has_damaged_classes: bool = False
     split_fault: tuple[Reason, str, str] | None = None
     unopened: tuple[tuple[Path, str], ...] = ()
+    table_fault: RefusedError | None = None
 
     def record_in(self, folder: Folder) -> Folder:
         """Return the dataset with the fault of its split, and with a warning about the files that cannot be opened."""
         assert folder.root is not None
         folder = replace(folder, split_fault=folder.split_fault or self.split_fault)
+        if folder.format in (PAIRS_FORMAT, UNLABELLED):
+            # In these layouts, any table can give the patients.
+            folder = replace(folder, patients_fault=folder.patients_fault or self.table_fault)
         if not self.unopened:
             return folder
         message = "tables or lists cannot be opened, so any patients, classes or splits in them are not used"
         names = listed(f"{relative_path(folder.root, path)} {cause}" for path, cause in self.unopened)
         remedy = "Restore them, or move them out of the dataset:"
-        notice = Notice(NoticeCode.FILES_UNUSED, len(self.unopened), message, remedy, setting=names)
+        count = len(self.unopened)
+        notice = Notice(NoticeCode.FILES_UNUSED, count, message, remedy, setting=names, is_about_unread_file=True)
         return replace(folder, notices=(*folder.notices, notice))
 
 
@@ -100,7 +107,22 @@ def read_declared_files(root: Path, layout: str = "auto") -> DeclaredFiles:
     return _with_unopened_lists(found, root, files, description)
 
 
-def check_opens(path: Path, reason: Reason = Reason.DATASET_FORMAT_UNKNOWN, title: str = "") -> None:
+def read_own_description(path: Path, needed: Collection[str] = ()) -> Description | None:
+    """Read a dataset.json; None if it is intact, but has the form of another program's.
+
+    Raises:
+        RefusedError: the file is damaged, or has a mistake beside one of Fedward's own keys or of the `needed` ones.
+    """
+    _check_opens(path)
+    try:
+        return read_description(path)
+    except RefusedError:
+        if not _is_of_another_program(path, {*own_keys(), *needed}):
+            raise
+    return None
+
+
+def _check_opens(path: Path, reason: Reason = Reason.DATASET_FORMAT_UNKNOWN, title: str = "") -> None:
     """Refuse a declaration that cannot be opened. Outside the site it is called `title`, if that is given."""
     if cause := why_unopened(path):
         raise ExplainedError(reason, f"{title or path.name} {cause}", f"{path.name} {cause}", RESTORE)
@@ -114,34 +136,32 @@ def _read_description(root: Path, files: Sequence[Path], layout: str) -> tuple[D
         paths = [path for path in paths if path.parent == root]
     depth = min((len(path.parts) for path in paths), default=0)
     topmost = [path for path in paths if len(path.parts) == depth]
-    for path in topmost:
-        check_opens(path)
     if len(topmost) != 1:
+        # A folder of several datasets has no description, unless a broken link hides all but one of them.
+        for path in topmost:
+            _check_opens(path)
         return Description(root), ()
-    try:
-        return read_description(topmost[0]), ()
-    except RefusedError:
-        if not _is_of_another_program(topmost[0]):
-            raise
+    if description := read_own_description(topmost[0]):
+        return description, ()
     return Description(root), (topmost[0],)
 
 
-def _is_of_another_program(path: Path) -> bool:
-    """Return whether a dataset.json is intact JSON or JSON Lines, and has none of Fedward's own keys."""
+def _is_of_another_program(path: Path, keys: Set[str]) -> bool:
+    """Return whether a dataset.json is intact JSON or JSON Lines, and has neither patients nor any of the `keys`."""
     content = path.read_bytes()
     for parts in ([content], content.split(b"\n")):
         try:
             documents = [json.loads(part) for part in parts if part.strip()]
         except (ValueError, RecursionError):
             continue
-        return bool(documents) and not any(map(_has_own_key, documents))
+        return bool(documents) and not any(_has_own_key(document, keys) for document in documents)
     return False
 
 
-def _has_own_key(document: Any) -> bool:
+def _has_own_key(document: Any, keys: Set[str]) -> bool:
     if not isinstance(document, dict):
         return False
-    if not own_keys().isdisjoint(document):
+    if not keys.isdisjoint(document):
         return True
     if any(re.sub(r"[\W_]", "", key.lower()) in _PROTECTING_KEYS for key in document):
         return True
@@ -161,14 +181,14 @@ def _check_named_files(description: Description, files: Sequence[Path]) -> None:
     names = [description.mask_column or "mask", *description.columns.values()]
     for key, tables in (("labelTable", description.tables), ("caseTable", description.case_tables)):
         for path in declared_tables(files, description, tables, key):
-            check_opens(path, title=f'the "{key}" of {DESCRIPTION}')
+            _check_opens(path, title=f'the "{key}" of {DESCRIPTION}')
             read_label_table(path, names if key == "caseTable" else names[1:])
 
 
 def _with_label_tables(found: DeclaredFiles, files: Sequence[Path], description: Description) -> DeclaredFiles:
     """Parse the tables that are named like labels.csv. One that evidently declares no patient or split may fail."""
-    for path in named_tables(files, description):
-        check_opens(path)
+    for path in named_tables(files):
+        _check_opens(path)
         try:
             headings = read_label_table(path, list(description.columns.values())).columns
         except TableError as error:
@@ -205,6 +225,7 @@ def _with_unopened_lists(
 ) -> DeclaredFiles:
     """Refuse or record each further table or list that cannot be opened."""
     unopened = []
+    are_tables_searched = not (description.tables or named_tables(files))
     for path in documents_among(root, files):
         if format_of(path) not in READABLE_ENDINGS or path.suffix.lower() in ("", ".md"):
             continue
@@ -215,9 +236,11 @@ def _with_unopened_lists(
             continue
         suspect = suspect_of(path)
         if suspect and suspect.kind is Kind.EXCLUSIONS:
-            check_opens(path, Reason.MALFORMED, _without_numbers(path) if suspect.is_certain else str(suspect.kind))
-        if is_table(path) and description.columns and not description.tables and not named_tables(files, description):
-            check_opens(path, title=f"a table that may have a column which {DESCRIPTION} names")
+            _check_opens(path, Reason.MALFORMED, _without_numbers(path) if suspect.is_certain else str(suspect.kind))
+        if is_table(path) and are_tables_searched:
+            if description.columns:
+                _check_opens(path, title=f"a table that may have a column which {DESCRIPTION} names")
+            found = replace(found, table_fault=TableError(path, cause, remedy=RESTORE))
         if title := _title_as_split(path, description):
             found = replace(found, split_fault=found.split_fault or (Reason.MALFORMED, f"{title} {cause}", RESTORE))
         else:

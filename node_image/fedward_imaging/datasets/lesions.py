@@ -17,6 +17,7 @@ from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -97,7 +98,7 @@ def masks_without_scans(root: Path, masks: Sequence[Case], files: list[Path], kn
     folder = Folder(PAIRS_FORMAT, tuple(masks), (), known, root=root)
     if known:
         return folder
-    declared = next((path for path in (root / DESCRIPTION, root.parent / DESCRIPTION) if path.is_file()), None)
+    declared = next(filter(is_present, (root / DESCRIPTION, root.parent / DESCRIPTION)), None)
     description = read_description(declared) if declared else find_description(root, [])
     return with_legend(replace(folder, labels=description.labels), description, files)
 

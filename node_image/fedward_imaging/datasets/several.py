@@ -9,11 +9,12 @@ from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.splits.split_names import split_named, split_within
 from fedward_imaging.datasets.tables.label_table import TABLE
+from fedward_protocol.datasets.unopened import is_present
 
 
 def is_described(folder: Path) -> bool:
     """Return whether a folder shows that it is a dataset, by its own dataset.json or labels.csv."""
-    return any((folder / name).is_file() for name in (DESCRIPTION, TABLE))
+    return any(is_present(folder / name) for name in (DESCRIPTION, TABLE))
 
 
 def is_test_part(folder: Path) -> bool:

@@ -30,6 +30,7 @@ from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import CASE_NAME
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.identifiers import caseless, loose
+from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.spreadsheets import copied_csv
@@ -369,7 +370,7 @@ def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
     Raises:
         CannotImportError: the table cannot be read, so its classes would be lost.
     """
-    if not (folder / TABLE).exists():
+    if not is_present(folder / TABLE):
         return {}
     try:
         table = read_label_table(folder / TABLE, targets)

@@ -16,6 +16,7 @@ from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import State
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.unopened import is_present
 
 MERGED = "merged_description"
 """The key under which the import's state keeps the content of dataset.json while that file is removed."""
@@ -61,7 +62,7 @@ class Declarations:
         return [name for name, own in labels if written.isdisjoint(own) and label_name(name) not in known]
 
     def _read(self, folder: Path, state: State) -> Description:
-        if (folder / DESCRIPTION).exists():
+        if is_present(folder / DESCRIPTION):
             return read_description(folder / DESCRIPTION)
         if document := state.setting(MERGED):
             return parse_description(folder, document)

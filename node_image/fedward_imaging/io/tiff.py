@@ -20,6 +20,7 @@ from fedward_imaging.io.grids import Grid
 from fedward_imaging.io.image_file import ImageFile, check_size, millimetres, unreadable
 from fedward_imaging.io.itk import read_itk
 from fedward_imaging.io.pictures import read_picture, without_alpha
+from fedward_protocol.datasets.unopened import is_present
 
 
 def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
@@ -64,7 +65,7 @@ def spacing_file(path: Path) -> Path | None:
     """Return the CASE.json in which nnU-Net keeps the spacing of CASE_0000.tif, if it exists."""
     stem = without_ending(path.name)
     candidates = [path.with_name(f"{name}.json") for name in (stem, re.sub(r"_\d{4}$", "", stem))]
-    return next(filter(Path.is_file, candidates), None)
+    return next(filter(is_present, candidates), None)
 
 
 def _as_shown(values: NDArray[Any], page: Any, *, is_from_pillow: bool) -> NDArray[Any]:
@@ -129,6 +130,8 @@ def _spacing(tiff: Any, path: Path) -> list[float]:
     if file := spacing_file(path):
         try:
             z, y, x = map(float, json.loads(file.read_bytes())["spacing"])
+        except OSError as error:
+            raise unreadable("the JSON file with the spacing of a TIFF stack cannot be opened") from error
         except (ValueError, KeyError, TypeError) as error:
             raise unreadable('the JSON file beside a TIFF stack must be {"spacing": [z, y, x]}') from error
         return [x, y, z]

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import cast
 
 from fedward.declarations import Declarations, Declared
+from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.declared_files import DeclaredFiles, read_declared_files
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
 from fedward_imaging.datasets.discovery.label_free import find_unlabelled
@@ -22,6 +23,7 @@ from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
@@ -58,8 +60,19 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     for unread in dataset.unread_declarations():
         _log.warning("a file that looks like %s is left to the program; `fedward data check` names it", unread.kind)
         refusals |= dict.fromkeys(unread.cases, unread.error())
+    for notice in notices_for_program(dataset):
+        _log.warning("%s. %s", notice.message, notice.remedy_without_setting)
     cases = [replace(_declared(each, data), refusal=refusals.get(each.case.name)) for each in dataset.declared()]
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
+
+
+def notices_for_program(dataset: Dataset) -> list[Notice]:
+    """Return the warnings about the declarations that are not read, and about the scans that their gaps leave out."""
+    notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
+    if not dataset.selection.data.is_unlabelled:
+        return notices
+    left_out = [each.case.name for each in dataset.declared() if each.exclusion is Exclusion.NO_PATIENT]
+    return with_left_out_notice(notices, left_out)
 
 
 def open_if_known(root: Path, data: Data) -> Dataset | None:

@@ -154,7 +154,8 @@ class Dataset(Resource):
     volume: Volume = Field(description="Where the data is")
     format: Literal["brats2018", "brats2021", "brats2023", "decathlon", "nnunet", "files", "unlabelled"] | None = Field(
         None,
-        description="Layout; jobs that expect another one are rejected. With files, only training programs "
+        description="Layout. A job that names another layout is rejected, but one with data.format auto, files or "
+        "unlabelled is not, and unlabelled also reads scans outside the layout. With files, only training programs "
         "that read their own data can use the dataset. With unlabelled, the inspection counts every scan",
     )
     share: Literal["none", "name", "counts", "statistics"] = Field(

@@ -23,11 +23,20 @@ from fedward_protocol.datasets.opt_outs import Line, names_in_line, read_opt_out
 from fedward_protocol.datasets.pools import is_pool, unpooled_name
 from fedward_protocol.datasets.seen_patients import earlier_uses, inflates_score, uses_of_near_duplicates
 from fedward_protocol.files import write_file
+from fedward_protocol.reasons import Reason, RefusedError
 
 VARIABLE = "FEDWARD_COHORTS"
 """Environment variable with the paths of cohort folders, separated as in PATH."""
 
 _log = logging.getLogger(__name__)
+
+
+class DamagedCohortError(RefusedError, ValueError):
+    """The record of the patients whom a job has used cannot be parsed."""
+
+    def __init__(self, path: Path) -> None:
+        cause = f"{path} is damaged, so it is unknown which patients the job has used"
+        super().__init__(Reason.MALFORMED, cause, "restore the file from a backup, or train again")
 
 
 class CohortFolder:
@@ -63,7 +72,18 @@ class CohortFolder:
         return next((each for each in folders if each.data.exists() and each.data.read_bytes() == wanted), None)
 
     def read_fixed(self) -> Cohort:
-        return Cohort.parse(self.fixed.read_bytes()) if self.fixed.exists() else Cohort()
+        """Return the job's cohort, which has no members before the job has read the data.
+
+        Raises:
+            DamagedCohortError: the file is not a whole cohort.
+        """
+        if not os.path.lexists(self.fixed):
+            return Cohort()
+        try:
+            return Cohort.parse(self.fixed.read_bytes())
+        except ValueError:
+            # The parser's error would quote the file.
+            raise DamagedCohortError(self.fixed) from None
 
 
 @dataclass(frozen=True, slots=True)

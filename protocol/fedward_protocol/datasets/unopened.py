@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 RESTORE = "restore the file with the permissions of the scans, or remove it if it does not apply"
 
 _POINTERS = (b"version https://git-lfs.github.com/spec/", b"/annex/objects/")
 """The beginnings of the files that stand in for content which has not been fetched."""
+
+
+def is_present(path: Path) -> bool:
+    """Return whether a folder has a file of this name. Unlike with `Path.is_file`, a dangling link counts."""
+    return os.path.lexists(path) and not path.is_dir()
 
 
 def why_unopened(path: Path) -> str:

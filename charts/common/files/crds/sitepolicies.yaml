@@ -109,8 +109,10 @@ spec:
                         message: needs exactly one of "hostPath" and "persistentVolumeClaim"
                     format:
                       type: string
-                      description: Layout; jobs that expect another one are rejected. With files, only training programs that
-                        read their own data can use the dataset. With unlabelled, the inspection counts every scan
+                      description: Layout. A job that names another layout is rejected, but one with data.format auto, files
+                        or unlabelled is not, and unlabelled also reads scans outside the layout. With files, only training
+                        programs that read their own data can use the dataset. With unlabelled, the inspection counts every
+                        scan
                       enum:
                       - brats2018
                       - brats2021

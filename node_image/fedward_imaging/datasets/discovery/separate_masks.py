@@ -21,13 +21,14 @@ from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file, without_label_word
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.names import stem_of
+from fedward_protocol.datasets.unopened import is_present
 
 
 def declared_dataset(root: Path, scans: Sequence[Case]) -> Folder | None:
     """Return the dataset above the masks' folder `root`, if its dataset.json gives these scans their masks there."""
     path = root.parent / DESCRIPTION
     are_inside = all(file.is_relative_to(root.parent) for scan in scans for file in scan.image_files)
-    if not (are_inside and path.is_file()):
+    if not (are_inside and is_present(path)):
         return None
     description = read_description(path)
     if not (description.lists_cases or description.mask_names):

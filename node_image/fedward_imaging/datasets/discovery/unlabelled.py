@@ -12,6 +12,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.common_grid import declared_grid_channel, scans_with_common_grid
+from fedward_imaging.datasets.declared_files import read_own_description
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.described import described_cases
@@ -27,6 +28,7 @@ from fedward_imaging.datasets.words import folders_of, mentions
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.reasons import Reason, RefusedError
 
 __all__ = ["Images", "declared_grid_channel", "find_scans", "read_images", "with_distinct_names"]
@@ -180,7 +182,10 @@ def _described_scans(folder: Path, channels: Sequence[str]) -> list[tuple[Path, 
 
     Each scan comes with the path from which its name is made later.
     """
-    if not (folder / DESCRIPTION).is_file() or not (description := read_description(folder / DESCRIPTION)).scan_paths:
+    if not is_present(folder / DESCRIPTION):
+        return []
+    description = read_description(folder / DESCRIPTION)
+    if not description.scan_paths:
         return []
     numbering = dict(_numbering(folder, list(map(plain_channel, channels))))
     cases = described_cases(replace(description, channels=numbering), walk(folder)[0]).cases
@@ -248,10 +253,11 @@ def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | 
 
 def _numbering(folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
     for parent in (folder, folder.parent):
-        if (parent / DESCRIPTION).is_file():
-            declared = read_description(parent / DESCRIPTION).channels
-            if not set(channels).isdisjoint(declared.values()):
-                return declared
+        if not is_present(parent / DESCRIPTION):
+            continue
+        description = read_own_description(parent / DESCRIPTION, needed=("channel_names", "modality"))
+        if description and not set(channels).isdisjoint(description.channels.values()):
+            return description.channels
     return dict(enumerate(channels))
 
 

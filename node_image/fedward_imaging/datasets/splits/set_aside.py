@@ -13,6 +13,11 @@ def set_aside(folder: Folder) -> frozenset[str]:
     return frozenset(case.name for case in folder.cases if case.name in names or case.checked_name in names)
 
 
+def has_set_aside(folder: Folder) -> bool:
+    """Return whether dataset.json sets any case aside, even one that has been deleted since."""
+    return bool(_listed(folder))
+
+
 def set_aside_notices(folder: Folder) -> list[Notice]:
     """Return a warning if entries of "setAside" in dataset.json, the list of cases to leave out, match no case.
 

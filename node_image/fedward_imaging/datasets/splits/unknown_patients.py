@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from fedward_imaging.datasets.cases import TEST, Folder, Notice, Unused, notice_about
 from fedward_imaging.datasets.splits.patients import has_declared_patient
+from fedward_imaging.datasets.splits.set_aside import has_set_aside
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 
@@ -17,17 +18,18 @@ _OF_HOSPITAL = Data(dataset="checked")
 """Settings without a pattern of patients, because a researcher's pattern cannot vouch for a hospital's opt-outs."""
 
 
-def without_known_patient(folder: Folder, *, has_exclusions: bool) -> frozenset[str]:
+def without_known_patient(folder: Folder, *, has_opt_outs: bool) -> frozenset[str]:
     """Return the names of the cases that are left out, because the dataset names only the patients of others.
 
     Args:
         folder: The dataset.
-        has_exclusions: The hospital has opt-outs, or cases that are set aside.
+        has_opt_outs: The hospital lists opt-outs, even if they fit no case.
     """
     if not folder.ignores_labels:
         return frozenset()
     has_tests = bool(folder.test_cases) or any(case.side == TEST for case in folder.cases)
-    if not (has_exclusions or has_tests or Unused.EXCLUDED in folder.unused.values()):
+    has_exclusions = has_set_aside(folder) or Unused.EXCLUDED in folder.unused.values()
+    if not (has_opt_outs or has_exclusions or has_tests):
         return frozenset()
     unknown = frozenset(case.name for case in folder.cases if not has_declared_patient(case, folder, _OF_HOSPITAL))
     if len(unknown) == len(folder.cases):

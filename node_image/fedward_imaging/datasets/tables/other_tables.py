@@ -160,7 +160,9 @@ def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedErro
     if not any(columns.has_role(name, columns.PATIENT) for name in names) or any(case.patient for case in folder.cases):
         return folder
     message = f"a table with the patients of the cases is not used, because {refused.cause}"
-    notice = Notice(NoticeCode.SAME_PATIENT_SUSPECTED, 1, message, f"To use it, {refused.remedy}.")
+    notice = Notice(
+        NoticeCode.SAME_PATIENT_SUSPECTED, 1, message, f"To use it, {refused.remedy}.", is_about_unread_file=True
+    )
     if isinstance(refused, TableError) and not is_named_labels(refused.path):
         # The message may leave the site, so it lacks the file's name.
         notice = replace(notice, remedy=f"To use it, {refused.remedy}:", setting=refused.path.name)

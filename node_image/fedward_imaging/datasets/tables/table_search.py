@@ -115,12 +115,12 @@ def declared_tables(files: Sequence[Path], description: Description, tables: Seq
     return [by_name[name] for name in dict.fromkeys(names)]
 
 
-def named_tables(files: Sequence[Path], description: Description) -> list[Path]:
+def named_tables(files: Sequence[Path]) -> list[Path]:
     """Return the files named like labels.csv that lie least deep in a dataset's folder, and whose format is read.
 
     A workbook such as labels.xlsx is used only if there is no such text file.
     """
-    paths = [] if description.class_folders else list(filter(is_named_labels, files))
+    paths = list(filter(is_named_labels, files))
     texts = [path for path in paths if path.suffix.lower() in (".csv", ".tsv", ".txt")]
     readable = texts or [path for path in paths if path.suffix.lower() in READABLE_ENDINGS]
     depth = min((len(path.parts) for path in readable), default=0)
@@ -129,8 +129,10 @@ def named_tables(files: Sequence[Path], description: Description) -> list[Path]:
 
 def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
     """Return the `named_tables`. Several are accepted only if each belongs to a different split."""
-    topmost = named_tables(files, description)
-    if not topmost and not description.class_folders and has_table(files):
+    if description.class_folders:
+        return []
+    topmost = named_tables(files)
+    if not topmost and has_table(files):
         cause = "the labels are in a spreadsheet's own format, which is not read"
         remedy = f"save the sheet as CSV in {TABLE}"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)

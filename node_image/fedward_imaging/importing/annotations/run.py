@@ -37,8 +37,9 @@ from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in_file
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
+from fedward_protocol.datasets.opt_out_files import find_lists, may_be_opt_out_list
 from fedward_protocol.datasets.opt_outs import Line, UnreadableOptOutsError, read_opt_outs
+from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.reasons import RefusedError
 
 _READERS: dict[Tool, Callable[[Path, int | None], list[Picture]]] = {
@@ -110,6 +111,9 @@ def _opt_outs(folders: Sequence[Path], report: ImportReport) -> list[Line]:
         try:
             lines += read_opt_outs(folder).lines
         except UnreadableOptOutsError as refused:  # the file goes with the images, and stops every job
+            if any(why_unopened(folder / path) for path in find_lists(folder, endings=TABLES)):
+                # Such a file cannot be copied.
+                raise CannotImportError(f"{folder}: {refused.detail}") from None
             report.notes.add(str(folder), f"opt-outs are not applied: {refused.detail}")
     return lines
 

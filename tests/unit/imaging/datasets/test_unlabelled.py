@@ -12,6 +12,7 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.main import app
 from fedward_imaging.datasets.inspection import inspect
+from fedward_imaging.survey import survey
 from fedward_protocol.reasons import Reason, RefusedError
 
 UNLABELLED = {"format": "unlabelled", "regions": None, "test_fraction": None}
@@ -85,6 +86,62 @@ def test_any_table_of_classes_gives_its_patients_and_their_opt_outs(tmp_path, ha
     (root / "opt-out.txt").write_text("A")
     patients = {case.name: case.patient for case in all_cases(root)}
     assert patients == {"scan102": "B", "scan103": "B"}  # any other scan may be A's
+
+
+def partly_named(root, **fields):
+    """The table gives two scans each to the patients A and B, and has no row for the other six."""
+    pictures(root)
+    (root / "labels.csv").write_text(
+        "image,patient,grade\nscan100.png,A,1\nscan101.png,A,1\nscan102.png,B,2\nscan103.png,B,2\n"
+    )
+    declare(root, **fields)
+    return root
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "used"),
+    [
+        ("notes.txt", "nobody is held out", NAMES),
+        ("opt-out.txt", "A", NAMES[2:4]),
+        ("opt-out.txt", "somebody whose rows were deleted", NAMES[:4]),
+        ("dataset.json", '{"setAside": ["scan100"]}', NAMES[1:4]),
+        ("dataset.json", '{"setAside": ["a deleted case"]}', NAMES[:4]),
+        ("test.txt", "scan100\nscan101\n", NAMES[:4]),
+    ],
+)
+def test_scans_without_a_patient_are_left_out_if_the_site_holds_somebody_out(tmp_path, file, text, used):
+    root = partly_named(tmp_path / "site")
+    (root / file).write_text(text)
+    assert sorted(case.name for case in all_cases(root, test_fraction=0.2, patient_pattern=r"(scan\d+)")) == used
+    notices = survey(root, layout="unlabelled").notices
+    left_out = [each.cases for each in notices if each.code == "PatientUnknown" and "left out" in each.message]
+    assert left_out == ([] if used == NAMES else [tuple(NAMES[4:])])
+
+
+def test_declaring_their_patients_brings_the_scans_back(tmp_path):
+    root = partly_named(tmp_path / "site", patients={"scan104": "A"} | dict.fromkeys(NAMES[5:], "C"))
+    (root / "opt-out.txt").write_text("A")
+    assert sorted(case.name for case in all_cases(root)) == NAMES[2:4] + NAMES[5:]
+
+
+def test_a_scan_has_the_patient_that_the_check_shows(tmp_path):
+    root = tmp_path / "site"
+    for number in range(10, 22):
+        for visit in (1, 2):
+            write(root / f"{('ill', 'well')[number % 2]}/P{number}/{visit}.png")
+        write(root / f"unlabelled/P{number}/9.png")
+    declare(root, classFolders=["ill", "well"])
+    (root / "opt-out.txt").write_text("ill_P10_1")
+    patients = {case.name: case.patient for case in all_cases(root)}
+    assert {patients[name] for name in patients if "P11" in name} == {"P11"}
+    assert not any("P10" in name for name in patients)
+
+
+@pytest.mark.parametrize("folder", ["withdrawn", "do_not_use", "no_consent", "imagesTs/excluded"])
+def test_scans_in_a_folder_for_excluded_scans_are_not_served(tmp_path, folder):
+    root = nnunet(tmp_path / "site", NAMES[:4], channel_names={0: "image"})
+    save(root / f"{folder}/scan200_0000.nii.gz", noise("scan200"))
+    assert sorted(case.name for case in all_cases(root)) == NAMES[:4]
 
 
 def test_masks_under_other_names_are_no_scans_and_no_reason_to_drop_the_labels(tmp_path):
