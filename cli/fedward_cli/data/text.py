@@ -90,8 +90,14 @@ def survey_facts(found: Survey) -> Iterator[Fact]:
         yield "set aside", f"{_counted(found.set_aside, 'case')} left out, as listed in dataset.json"
     if found.statistics:
         source = f", {found.account.sources['patients']}" if found.account else ""
-        yield "patients", f"{found.statistics.patients}{source}"
-        yield from _statistics(found.statistics)
+        # The statistics are for planning, so they leave out the test cases.
+        has_tests = bool(found.declared_tests) or any(side == TEST for _, side in found.sides)
+        omits_tests = has_tests and found.statistics.cases < found.inspection.complete
+        if omits_tests:
+            yield "patients", f"{found.patients}{source}; {found.statistics.patients} for training and validation"
+        else:
+            yield "patients", f"{found.statistics.patients}{source}"
+        yield from _statistics(found.statistics, ", without the test cases" if omits_tests else "")
     if found.suits_patient_level:
         yield "level", PATIENT_LEVEL_ADVICE
     if found.account:
@@ -172,7 +178,7 @@ def remedy_sentence(text: str) -> str:
     return sentence if sentence.endswith((".", ":")) else f"{sentence}."
 
 
-def _statistics(statistics: Statistics) -> Iterator[Fact]:
+def _statistics(statistics: Statistics, scope: str) -> Iterator[Fact]:
     dimensions = len(statistics.spacing)
     has_labels = bool(statistics.labels) or not (statistics.targets or statistics.format == UNLABELLED)
     unit = "px" if statistics.is_in_pixels else "mm"
@@ -190,12 +196,12 @@ def _statistics(statistics: Statistics) -> Iterator[Fact]:
         yield "channel", f"{channel.name}: {span}, {moments}"
     if has_labels:
         overlap = ", which overlap" if statistics.overlapping else ""
-        yield "labels", f"{len(statistics.labels)} found{overlap}, listed as value, name (number of cases):"
+        yield "labels", f"{len(statistics.labels)} found{overlap}, listed as value, name (number of cases{scope}):"
         yield from _labels(statistics)
     for target in statistics.targets:
         unknown = statistics.cases - sum(each.cases or 0 for each in target.classes)
         classes = ", ".join(f"{each.name} ({each.cases})" for each in target.classes)
-        yield "target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}"
+        yield "target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}{scope}"
     if statistics.sided_axes:
         axes = ", ".join(AXES[dimensions][axis] for axis in statistics.sided_axes)
         yield "order", f"in most patients, the labelled structures appear in the same order {axes}"

@@ -17,6 +17,8 @@ from typer.testing import CliRunner
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.loading import load_job
+from fedward_cli.jobs.site_data import opt_out_findings
 from fedward_cli.main import app
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_imaging.datasets.inspection import inspect
@@ -329,6 +331,15 @@ def test_without_opt_outs_a_damaged_table_that_nothing_names_gets_a_warning(tmp_
     notices = open_dataset(root, selection(layout)).folder.notices
     assert any("patients.csv" in each.setting for each in notices)
     assert not any("patients.csv" in each.message for each in notices)
+
+
+def test_a_local_run_of_a_program_names_a_table_that_is_not_read(tmp_path):
+    root = build(tmp_path / "site", LAYOUTS["found table"]._replace(intact={}))
+    (tmp_path / "train.py").write_text("import fedward\nfedward.connect({})\n")
+    job = load_job(tmp_path / "train.py", [], {"north": root})
+    assert list(opt_out_findings(job)) == []
+    stray_comma(root / "patients.csv")
+    assert ["patients.csv" in str(each) for each in opt_out_findings(job)] == [True]
 
 
 def test_a_quoted_cell_may_span_lines(tmp_path):
