@@ -1,8 +1,8 @@
 """Decide whether the classes of a dataset's scans come from a table or from the names of their folders.
 
 A table that dataset.json names is always used, and so is labels.csv. Any other table is preferred to the folders if it
-lists the scans and has a target's column, unless it only repeats the folders' classes. `passed_over` says why a table
-is not used.
+lists the scans and has a target's column, unless it only repeats the folders' classes. So is a table that shows the
+folders to be no classes, but for example its slides. `passed_over` says why a table is not used.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from fedward_imaging.datasets.path_patterns import CLASS
 from fedward_imaging.datasets.refusals import ExplainedError, at_site, setting
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
-from fedward_imaging.datasets.tables.label_table import TABLE, names_scans
+from fedward_imaging.datasets.tables.label_table import TABLE, folder_of_tiles, names_scans
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading, check_allowed, has_targets, read_classes
@@ -55,6 +55,9 @@ def from_tables(
     # A plan lists the classes that the check has found, which must not bring another table into play.
     unlisted = dict.fromkeys(wanted, ())
     fitting = [table for table in naming if has_targets(table, unlisted)]
+    if by_folder and not fitting:
+        # These name no scan, so reading them says why, and what to declare.
+        fitting = [table for table in candidates.tables if _has_folders_in_other_column(table, wanted, by_folder)][:1]
     if by_folder and not fitting:
         [(target, classes)] = wanted.items()
         wanted = {target: classes or sorted({case.classes[target] for case in by_folder if case.classes})}
@@ -123,6 +126,32 @@ def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Descript
     return False
 
 
+def _has_folders_in_other_column(table: Table, wanted: Wanted, by_folder: Sequence[Case]) -> bool:
+    """Return whether a table has the target's column, while most folders are named after the cells of another one."""
+    [target] = wanted
+    own = [column for column, name in enumerate(table.columns) if class_name(name) == class_name(target)]
+    if not own:
+        return False
+    folders = {class_name(case.classes[target]) for case in by_folder if case.classes}
+    classes = [class_name(row.cells[own[0]]) for row in table.rows]
+    if not folders.isdisjoint(classes):
+        return False
+    for column in range(len(table.columns)):
+        pairs = set()
+        cells = [row.cells[column] for row in table.rows]
+        for cell, name in set(zip(cells, classes, strict=True)):
+            for folder in folders & {class_name(cell), class_name(folder_of_tiles(cell))}:
+                pairs.add((folder, name))
+        named = {folder for folder, _ in pairs}
+        if 2 * len(named) <= len(folders):
+            continue
+        # A column with one cell for each class only names the classes differently, as "benign" does beside 0.
+        is_renaming = len(pairs) == len(named) == len({name for _, name in pairs})
+        if not is_renaming:
+            return True
+    return False
+
+
 def _unless_repeated(
     tables: Sequence[Table], index: RowIndex, wanted: Wanted, description: Description, by_folder: Sequence[Case]
 ) -> Reading | None:
@@ -133,7 +162,8 @@ def _unless_repeated(
         reading = read_classes(one_reading(index.root, tables, [target], description), index, wanted, description)
     except RefusedError as refused:
         cells = {class_name(cell) for table in tables for row in (table.header, *table.rows) for cell in row.cells}
-        if cells.issuperset(map(class_name, folders)) and len(folders) > 1:
+        names_folders = cells.issuperset(map(class_name, folders)) and len(folders) > 1
+        if names_folders and not any(_has_folders_in_other_column(table, wanted, by_folder) for table in tables):
             return None
         shown = at_site(refused)
         site_remedy = f"{shown.remedy}, or take the classes from the folders with {setting('classFolders', folders)}"

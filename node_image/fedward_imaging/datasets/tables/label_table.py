@@ -19,6 +19,7 @@ from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
 from fedward_imaging.datasets.splits.lists.wording import cohort_split, split_of_cell
 from fedward_imaging.datasets.splits.split_names import folder_split, split_within
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.column_matching import Aspect, aspect_of
 from fedward_imaging.datasets.tables.finding_lists import are_within_cells
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.row_selection import select_scans
@@ -192,9 +193,50 @@ def _find_layout(
         return Layout(case, patient, split, positions, is_loose)
     if by_outer_folders:
         return by_outer_folders
+    raise _no_scan_named(table, index, set(positions.values()))
+
+
+def _no_scan_named(table: Table, index: RowIndex, targets: set[int]) -> NoScanNamedError:
+    """Return the error for a table whose usual columns name no scan, with the line that reads another column."""
     detail = f"names no scan of the folder below its header in line {table.header.line}"
-    refused = table.invalid(detail, 'give files in a column "image", or names of cases in a column "case"')
-    raise NoScanNamedError(refused.reason, refused.cause, refused.site_cause, refused.remedy)
+    remedy = 'give files in a column "image", or name the column of the scans with "scanColumn" in dataset.json'
+    refused = table.invalid(detail, remedy)
+    site_remedy = ""
+    if targets:
+        # Without targets this is only a trial, whose remedy nobody reads.
+        site_remedy = _remedy_with_column(table, index, targets)
+    return NoScanNamedError(refused.reason, refused.cause, refused.site_cause, refused.remedy, site_remedy)
+
+
+def _remedy_with_column(table: Table, index: RowIndex, targets: set[int]) -> str:
+    """Return how to read a table by a column of any heading that names most scans, or "" if it has none."""
+    cells = {}
+    for column, name in enumerate(table.columns):
+        if name and column not in targets:
+            cells[name] = set(table.values(column))
+    heading = _most_exact(cells, index)
+    if heading:
+        return f"if its column {quoted([heading])} does, add {setting('scanColumn', heading)} to dataset.json"
+    heading = _most_exact({name: set(map(folder_of_tiles, own)) for name, own in cells.items()}, index)
+    if heading:
+        line = setting("scanColumn", heading)
+        return f"remove the files' endings from its column {quoted([heading])}, and add {line} to dataset.json"
+    return ""
+
+
+def _most_exact(cells: Mapping[str, set[str]], index: RowIndex) -> str:
+    """Return the heading whose cells name most of the folder's scans in the smallest groups, or ""."""
+    group_counts = {}
+    for heading, own in cells.items():
+        groups = set(map(index.find, own))
+        if 2 * len(frozenset().union(*groups)) > len(index.scans):
+            group_counts[heading] = len(groups)
+    return max(group_counts, key=group_counts.__getitem__, default="")
+
+
+def folder_of_tiles(cell: str) -> str:
+    """Return a cell without a file's ending, as the folder slide_7 holds the tiles that were cut from slide_7.svs."""
+    return re.sub(r"\.[A-Za-z]\w{1,4}$", "", stem_of(cell))
 
 
 def _in_outer_folders(table: Table, index: RowIndex, layout: Layout) -> Layout | None:
@@ -318,7 +360,7 @@ class _CaseColumns:
                 # Another column is more exact, because it names some of the patient's scans.
                 candidates.remove(self.patient)
             else:
-                candidates = [column for column in candidates if not self.recurs(column)]
+                candidates = [column for column in candidates if not self._is_shared(column)]
         self._refuse_several(candidates)
         if not candidates:
             candidates = columns.columns_with(self.table, columns.UNSPECIFIC)
@@ -337,6 +379,18 @@ class _CaseColumns:
             if not cell or not patient:
                 continue
             if patient_of.setdefault(cell, patient) != patient:
+                return True
+        return False
+
+    def _is_shared(self, column: int) -> bool:
+        """Return whether a column's cells are common to several patients, in the table or among the files."""
+        if self.recurs(column):
+            return True
+        if self.patient is None or column == self.patient:
+            return False
+        for named, own in zip(self.found(column), self.found(self.patient), strict=True):
+            # A count or a series such as 3 fits the file 3.png of this patient, and those of others.
+            if named & own and named - own:
                 return True
         return False
 
@@ -529,8 +583,32 @@ def _select(
     table: Table, layout: Layout, index: RowIndex, named: Sequence[NamedRow], description: Description
 ) -> RowSelection:
     groups = [each for each in named if _names_group(layout, index, each)]
+    if groups and _names_single_files(table, layout, named, description):
+        # A row that gives the start of one file's name, as INbreast's do, describes that file like its whole name.
+        groups = [each for each in groups if len(each.scans) > 1]
     keys = (layout.case, layout.patient, layout.split)
     return select_scans(table, groups, index.facts_of, keys, list(layout.targets.values()), description)
+
+
+def _names_single_files(table: Table, layout: Layout, named: Sequence[NamedRow], description: Description) -> bool:
+    """Return whether the column of the scans names files, and not patients or studies that happen to have only one."""
+    if layout.case == layout.patient:
+        return False
+    heading = table.columns[layout.case]
+    is_of_files = columns.has_role(heading, columns.FILE) or aspect_of(heading) is Aspect.IMAGE
+    if not is_of_files and "scan" not in description.columns:
+        return False
+    selecting = [column for column, name in enumerate(table.columns) if aspect_of(name) is not Aspect.NAME]
+    described = defaultdict(set)
+    for row, _, scans, _ in named:
+        if scans:
+            described[scans].add(tuple(row.cells[column] for column in selecting))
+    single = 0
+    for scans, descriptions in described.items():
+        # A cell with a row for each side names a patient, even if only one side was scanned.
+        if len(scans) == 1 and len(descriptions) == 1:
+            single += 1
+    return 2 * single > len(described)
 
 
 def _names_group(layout: Layout, index: RowIndex, named: NamedRow) -> bool:

@@ -8,6 +8,8 @@ A row describes all scans of its patient or study, unless another column selects
 - it has any other name, and tells apart the scans of nearly all patients, or of most if each of its words fits a scan.
   Bare numbers and letters never do, because a grade or a reader would fit P01_1.png and P01_2.png just as well.
 
+A number that may as well count a patient's files, such as that of a series beside P01/1.png, does not select.
+
 A target selects for itself if its heading names a side, a view or a visit, as glaucoma_left does.
 
 If a column seems meant to select and cannot, its rows describe all scans, and the caller must say so.

@@ -57,6 +57,7 @@ _MAX_SIDE_CODES = 3
 _ANY_DATE = ("date", "datum")
 _SAMPLED_GROUPS = 100
 _NUMBERED_ASPECTS = (Aspect.VISIT, Aspect.IMAGE, Aspect.SERIES, Aspect.SLICE)
+_OF_FILES = (Aspect.IMAGE, Aspect.SLICE)
 
 
 class _Rank(IntEnum):
@@ -268,32 +269,67 @@ class ColumnRules:
             # Letters fit by chance, unless the heading says that they name scans, as in the visits A and B.
             yield [column.by_words(kind)]
         if is_meant and are_numbers:
-            yield [match for match in column.by_each_number(kind) if self._is_likely_number(column, match)]
+            likely = []
+            for place, match in enumerate(column.by_each_number(kind)):
+                if self._is_likely_number(column, match, is_last=place == 0):
+                    likely.append(match)
+            yield likely
 
-    def _is_likely_number(self, column: Column, match: Match) -> bool:
-        """Return whether a column means a number of the paths that has no label, like the 2 in P01/2.png."""
+    def _is_likely_number(self, column: Column, match: Match, *, is_last: bool) -> bool:
+        """Return whether a column means a number of the paths that has no label, like the 2 in P01/2.png.
+
+        `is_last` says that `match` compares the last number of each path.
+        """
         if not match.narrowed:
             return False
         if not _fits_half(match):
             # Any small number fits some of the paths by chance.
             return False
-        if self._may_count_files(column, match):
+        if match.aspect is Aspect.VISIT and self._may_count_files(column, match):
+            return False
+        if match.aspect is Aspect.SERIES and is_last and self._may_count_files(column, match):
+            # The 3 in P01/3.png may be a slice. That in P01/3/1.png is followed by the slice's own number.
+            return False
+        if match.aspect in _OF_FILES and self._may_be_count(column) and len(set(column.cells.values())) == 1:
+            # One number in every row rather says how many images each patient has.
             return False
         if self._divides_study(match):
             return False
         return not self._is_sparse(column, match)
 
     def _may_count_files(self, column: Column, match: Match) -> bool:
-        """Return whether the numbers that fit a column of visits may as well count the files of one visit."""
-        if match.aspect is not Aspect.VISIT:
-            return False
+        """Return whether the numbers that fit a column of visits or series may as well count the files of one."""
         if self.declared(column) or self._tells_rows_apart(column):
             return False
         if any(facts.study for facts in self.groups[0].facts.values()):
-            # The headers show which files belong to one visit.
+            # The headers show which files belong together.
             return False
         numbers = set(map(int, match.shown))
         return len(numbers) == max(numbers) - min(numbers) + 1
+
+    def _may_be_count(self, column: Column) -> bool:
+        """Return whether a column such as slice_num may say how many files a patient has, instead of which one."""
+        if self.declared(column) or self._tells_rows_apart(column):
+            return False
+        if columns.has_role(column.heading, columns.FILE):
+            # A heading such as "image" or "file" names one.
+            return False
+        for cell in set(column.cells.values()):
+            if not cell[0].isdecimal() or len(numbers_in(cell)) != 1:
+                return False
+        return True
+
+    def _holds_counts(self, column: Column) -> bool:
+        """Return whether nearly every cell is the number of its patient's files, and so would select the last one."""
+        if not self._may_be_count(column):
+            return False
+        groups = self._with_several_scans(column)
+        counted = 0
+        for group in groups:
+            (cell,) = _cells_of(column, group)
+            if not numbers_in(cell).isdisjoint(_counts_of(group)):
+                counted += 1
+        return counted > 0 and counted >= _NEARLY_ALL * len(groups)
 
     def _is_sparse(self, column: Column, match: Match) -> bool:
         """Return whether a column of visits would fit only a few scans, as a week does among numbered frames."""
@@ -343,9 +379,11 @@ class ColumnRules:
         return 2 * match.narrowed >= len(self._with_several_scans(column))
 
     def may_be_chance(self, column: Column, match: Match) -> bool:
-        """Return whether a column of any name fits many patients, but too few or too doubtfully to select."""
+        """Return whether a column fits many patients, but too few or too doubtfully to select."""
         if match.aspect is Aspect.SIDE:
             return False
+        if match.aspect in (*_OF_FILES, Aspect.NAME) and self._holds_counts(column):
+            return True
         if self.is_meant(column, aspect_of(column.heading)):
             return False
         tells_rows_apart = self._tells_rows_apart(column)
@@ -494,6 +532,12 @@ def _scans_only_with(groups: Iterable[Group], words: Words, other_words: Words) 
     for group in groups:
         scans |= group.scans_with(words) - group.scans_with(other_words)
     return scans
+
+
+def _counts_of(group: Group) -> set[str]:
+    """Return what a count of a group's files could say: their number, or the highest number that ends a path."""
+    last_numbers = [int(numbers[-1][1]) for numbers in group.numbers.values() if numbers]
+    return {str(len(group.scans)), str(max(last_numbers, default=len(group.scans)))}
 
 
 def _studies_of(group: Group, scans: Iterable[int]) -> set[str]:

@@ -351,3 +351,46 @@ def test_patients_or_a_split_that_are_not_followed_get_a_warning(wards, name, te
 def test_a_list_of_test_cases_is_followed(wards):
     (wards / "test_list.txt").write_text("e00.png\ne01.png\n")
     assert [case.name for case in find_any(wards).cases if case.side == "test"] == ["e00", "e01"]
+
+
+@pytest.fixture
+def slides(tmp_path):
+    return pictures(tmp_path, [f"slide_{slide}/{slide}_{tile}.png" for slide in range(4) for tile in range(2)])
+
+
+@pytest.mark.parametrize("name", ["slides.csv", "labels.csv"])
+def test_folders_of_slides_are_no_classes_and_the_refusal_has_the_line_that_reads_the_table(slides, name):
+    write(slides / name, "case_id,slide_id,grade", [(f"p{n // 2}", f"slide_{n}", "ab"[n % 2]) for n in range(4)])
+    assert '"scanColumn": "slide_id"' in explanation(slides)
+    with pytest.raises(RefusedError) as refused:
+        classes(slides)
+    assert "slide_id" not in str(refused.value)
+    declare(slides, scanColumn="slide_id")
+    assert list(classes(slides).values()) == list("aabbaabb")
+
+
+@pytest.mark.parametrize("ending", [".tif", ".svs"])
+def test_a_table_of_whole_slide_files_is_refused_beside_folders_of_their_tiles(slides, ending):
+    """Camelyon17's table also has a row for each patient."""
+    rows = [("p0.zip", ""), *((f"slide_{n}{ending}", "ab"[n % 2]) for n in range(4))]
+    write(slides / "stage_labels.csv", "patient,grade", rows)
+    assert 'endings from its column "patient", and add "scanColumn": "patient"' in explanation(slides)
+
+
+def test_a_faulty_table_of_slides_does_not_make_them_classes(slides):
+    write(slides / "slides.csv", "slide,grade", [*((f"slide_{n}", "ab"[n % 2]) for n in range(4)), ("slide_0", "b")])
+    assert "slides.csv gives one scan different values" in explanation(slides)
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        [("x1", "north", "a"), ("x2", "south", "b"), ("x3", "south", "a")],
+        [("x1", "east", "0"), ("x2", "west", "1"), ("x3", "west", "1")],
+        [("x1", "east", "west"), ("x2", "west", "west"), ("x3", "west", "east")],
+    ],
+)
+def test_folders_stay_the_classes_beside_a_table_of_other_scans(wards, rows):
+    write(wards / "earlier.csv", "case_id,ward,grade", rows)
+    assert set(classes(wards).values()) == {"east", "west"}
+    assert "FilesUnused" in settings(wards)

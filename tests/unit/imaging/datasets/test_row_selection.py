@@ -441,3 +441,70 @@ def test_a_divided_study_keeps_the_class_of_each_side(tmp_path):
     study(tmp_path / "all", EYES, "eye", "left,a", "right,b")
     split_dataset(tmp_path / "all", tmp_path / "sites", sites=1, targets=["dx"])
     assert read(tmp_path / "sites/north", EYES) == "ab"
+
+
+@pytest.mark.parametrize(
+    ("heading", "declared", "readers"),
+    [("File Name", {}, 1), ("File Name", {}, 2), ("Bild", {}, 1), ("key", {"scanColumn": "key"}, 1)],
+)
+def test_a_row_with_the_start_of_one_file_name_labels_it_whatever_its_view(tmp_path, heading, declared, readers):
+    """INbreast's table says MLO where its files say ML."""
+    scans = [(30000000 + 26 * n, "LR"[n % 2], ("CC", "MLO")[n // 2 % 2], "ab"[n // 4]) for n in range(8)]
+    pictures(tmp_path, [f"{number}_ab_MG_{side}_{view[:2]}_ANON.png" for number, side, view, _ in scans])
+    rows = [",".join(map(str, (*scan, reader))) for scan in scans for reader in range(readers)]
+    table(tmp_path, "\n".join([f"{heading},Laterality,View,dx,reader", *rows]))
+    if declared:
+        declare(tmp_path, **declared)
+    assert [case.classes.get("dx") for case in find_classified(tmp_path, {"dx": ()}).cases] == list("aaaabbbb")
+
+
+def test_rows_for_both_eyes_still_select_under_a_heading_for_images(tmp_path):
+    pictures(tmp_path, ["P1_OS.png", "P2_OD.png"])
+    table(tmp_path, "image,eye,dx\nP1,OS,a\nP1,OD,b\nP2,OS,a\nP2,OD,b\n")
+    assert [case.classes for case in find_classified(tmp_path, {"dx": ()}).cases] == [{"dx": "a"}, {"dx": "b"}]
+
+
+def slices(root, file, heading, sizes, cells):
+    """Give each patient so many numbered files, and one row. Return the files that get a class."""
+    pictures(
+        root, [file.format(patient, n + 1) for patient, size in zip(PATIENTS, sizes, strict=True) for n in range(size)]
+    )
+    table(root, "\n".join([f"patient,{heading},dx", *map("{},{},a".format, PATIENTS, cells)]))
+    return labelled_files(root)
+
+
+def labelled_files(root):
+    cases = find_classified(root, {"dx": ()}).cases
+    return sorted(case.files[0].relative_to(root).as_posix() for case in cases if case.classes)
+
+
+@pytest.mark.parametrize(
+    ("file", "heading", "sizes", "cells"),
+    [
+        ("{}/{}.png", "series_number", (4, 4, 4), (2, 3, 4)),
+        ("{}_slice_of_{}.png", "SeriesNumber", (3, 4, 5), (2, 2, 2)),
+        ("{}/{}.png", "slice_num", (4, 4, 4), (4, 4, 4)),
+        ("{}/{}.png", "image_num", (3, 4, 5), (3, 4, 5)),
+        ("{}/{}.png", "frame_number", (3, 4, 5), (3, 3, 3)),
+        ("{}/slice_{}.png", "slice_num", (3, 4, 5), ("3.0", "4.0", "5.0")),
+        ("{}/cell{}.png", "cell_num", (3, 4, 5), (3, 4, 5)),
+    ],
+)
+def test_a_series_number_or_a_count_selects_no_file_unless_it_is_declared(tmp_path, file, heading, sizes, cells):
+    assert len(slices(tmp_path, file, heading, sizes, cells)) == sum(sizes)
+    assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{heading}": false}}')]
+    declare(tmp_path, selectingColumns={heading: True})
+    assert labelled_files(tmp_path) == list(map(file.format, PATIENTS, (int(float(cell)) for cell in cells)))
+
+
+@pytest.mark.parametrize(
+    ("file", "heading", "cells"),
+    [
+        ("{}/{}/1.png", "series_number", (2, 3, 4)),
+        ("{}/series{}.png", "series_number", (2, 2, 2)),
+        ("{}/{}.png", "slice_num", (2, 3, 4)),
+        ("{}/slice_{}.png", "slice_num", (2, 2, 2)),
+    ],
+)
+def test_a_number_that_is_no_count_still_selects(tmp_path, file, heading, cells):
+    assert slices(tmp_path, file, heading, (4, 4, 4), cells) == list(map(file.format, PATIENTS, cells))
