@@ -31,7 +31,9 @@ def write_scans(folder, *, is_volume):
         colours.convert(mode).save(folder / f"{mode}.png")
 
 
-def untrained_bundle(channels, patch, trained_blocks, tmp_path, lesion=None, decision_weights=None, **args):
+def untrained_bundle(
+    channels, patch, trained_blocks, tmp_path, lesion=None, decision_weights=None, class_level=None, **args
+):
     if not trained_blocks:
         published_backbone()
     if isinstance(trained_blocks, str):
@@ -40,8 +42,8 @@ def untrained_bundle(channels, patch, trained_blocks, tmp_path, lesion=None, dec
         plan = classifier_plan(
             (DIAGNOSIS, SHAPE), channels, args={"trained_blocks": trained_blocks, **args}, patch=patch, lesion=lesion
         )
-    weights = {"decision_weights": decision_weights}
-    plan = plan.model_copy(update={"data": plan.data.model_copy(update=weights)}) if decision_weights else plan
+    rule = {"decision_weights": decision_weights, "class_level": class_level}
+    plan = plan.model_copy(update={"data": plan.data.model_copy(update=rule)})
     tensors = read_tensors(agent.create_model(plan, tmp_path))
     head = tensors["head.weight"]  # a new one is zero, which would hide any difference
     tensors["head.weight"] = (

@@ -15,13 +15,17 @@ from fedward_protocol.wire import federation_pb2 as pb
 WEIGHTS = {"0": 1, "1": 1, "2": 3, "3": 6, "4": 9}
 
 
-def scored_run(out, counts, min_cases):
+def scored_run(out, counts, min_cases, patient_of=str):
     """Return the overall test scores of one site, with its cases' classes and probabilities."""
     data = {"dataset": "scans", "testFraction": 0.2, "targets": [GRADE], "decisionWeights": {"grade": WEIGHTS}}
     plan = plan_of(["north"], [GRADE], data=data)
     grades, probabilities = draw(np.random.default_rng(0), counts, never=())
     names = [f"case-{number}" for number in range(len(grades))]
-    scores = fedward.classification(probabilities, grades, cases=names, patients=names, classes=GRADE["classes"])
+    patients = [patient_of(number) for number in range(len(grades))]
+    losses = {"log_loss": -np.log(probabilities[np.arange(len(grades)), grades])}
+    scores = fedward.classification(
+        probabilities, grades, cases=names, patients=patients, classes=GRADE["classes"], values=losses
+    )
     result = SimpleNamespace(metrics=dict(scores), evaluate_s=1, scores=scores.single)
     test = Evaluations(out / "trainer", plan).summarise(MODEL, result, is_test=True)
     history = [
@@ -52,3 +56,18 @@ def test_there_is_no_balanced_accuracy_without_the_withheld_rare_class(tmp_path)
 
     assert "sensitivity" in scores
     assert "balanced_accuracy" not in scores
+
+
+def test_no_table_mixes_cases_and_patients(tmp_path):
+    def patient_of(number):
+        return "many-scans" if number < 50 else str(number)
+
+    scores, grades, probabilities = scored_run(tmp_path, (60, 40, 20, 8, 6), 1, patient_of)
+
+    predicted = (probabilities * list(WEIGHTS.values())).argmax(axis=1)
+    assert scores["accuracy"] == pytest.approx(accuracy_score(grades, predicted))
+    card = (tmp_path / "model-card.md").read_text()
+    tables = [block for block in card[card.index("## Scores") :].split("\n\n") if block.startswith("|")]
+    (of_patients,) = (each for each in tables if " patients" in each)
+    assert "log loss" in of_patients
+    assert " cases" not in of_patients
