@@ -35,7 +35,7 @@ from fedward_imaging.datasets.tables.label_table import read_label_table
 from fedward_imaging.datasets.tables.table import MAX_TABLE_BYTES, TableError, first_cells, is_table
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
-from fedward_imaging.datasets.unread.suspects import Kind, suspect_of
+from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.notices import NoticeCode
@@ -73,7 +73,8 @@ class DeclaredFiles:
 
     def record_in(self, folder: Folder) -> Folder:
         """Return the dataset with the fault of its split, and with a warning about the files that cannot be opened."""
-        assert folder.root is not None
+        root = folder.root
+        assert root is not None
         folder = replace(folder, split_fault=folder.split_fault or self.split_fault)
         if folder.format in (PAIRS_FORMAT, UNLABELLED):
             # In these layouts, any table can give the patients.
@@ -81,7 +82,7 @@ class DeclaredFiles:
         if not self.unopened:
             return folder
         message = "tables or lists cannot be opened, so any patients, classes or splits in them are not used"
-        names = listed(f"{relative_path(folder.root, path)} {cause}" for path, cause in self.unopened)
+        names = listed(f"{relative_path(root, path)} {cause}" for path, cause in self.unopened)
         remedy = "Restore them, or move them out of the dataset:"
         count = len(self.unopened)
         notice = Notice(NoticeCode.FILES_UNUSED, count, message, remedy, setting=names, is_about_unread_file=True)
@@ -98,7 +99,7 @@ def read_declared_files(root: Path, layout: str = "auto") -> DeclaredFiles:
     if not any(ending_of(path.name) for path in files):
         # Only a researcher's program can read this folder, and its files may have any form.
         return DeclaredFiles()
-    files = sorted([*files, *lost])
+    files += lost
     description, foreign = _read_description(root, files, layout)
     found = DeclaredFiles(describes_patients=_describes_patients(description), foreign=foreign)
     _check_named_files(description, files)
@@ -229,14 +230,13 @@ def _with_unopened_lists(
     for path in documents_among(root, files):
         if format_of(path) not in READABLE_ENDINGS or path.suffix.lower() in ("", ".md"):
             continue
+        if (suspect := suspect_of(path)) and suspect.kind is Kind.EXCLUSIONS:
+            _check_exclusions(suspect)
         cause = why_unopened(path)
         if not cause:
             if is_table(path) and path.stat().st_size > MAX_TABLE_BYTES:
                 unopened.append((path, f"is larger than the limit of {MAX_TABLE_BYTES >> 20} MiB"))
             continue
-        suspect = suspect_of(path)
-        if suspect and suspect.kind is Kind.EXCLUSIONS:
-            _check_opens(path, Reason.MALFORMED, _without_numbers(path) if suspect.is_certain else str(suspect.kind))
         if is_table(path) and are_tables_searched:
             if description.columns:
                 _check_opens(path, title=f"a table that may have a column which {DESCRIPTION} names")
@@ -246,6 +246,21 @@ def _with_unopened_lists(
         else:
             unopened.append((path, cause))
     return replace(found, unopened=tuple(unopened))
+
+
+def _check_exclusions(suspect: Suspect) -> None:
+    """Refuse a list of excluded cases whose names cannot be read. `unread.search` compares them with the cases."""
+    path = suspect.path
+    if not suspect.is_certain:
+        _check_opens(path, Reason.MALFORMED, f"a file that looks like {suspect.kind}")
+        return
+    _check_opens(path, Reason.MALFORMED, _without_numbers(path))
+    if path.suffix.lower() == ".xlsx":
+        try:
+            read_sheets(path)
+        except WorkbookError as error:
+            detail = f"{_without_numbers(path)} {error.cause}"
+            raise ExplainedError(Reason.MALFORMED, detail, f"{path.name} {error.cause}", RESTORE) from error
 
 
 def _title_as_split(path: Path, description: Description) -> str:

@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, T
+from fedward_imaging.datasets.cases import Case, Folder, Notice, T
 from fedward_imaging.datasets.declared_files import read_declared_files
-from fedward_imaging.datasets.discovery.label_free import has_no_labels
+from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.opened import (
     CheckedDataset,
@@ -28,11 +28,13 @@ from fedward_imaging.datasets.opened import (
 )
 from fedward_imaging.datasets.pooled import open_pool
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
 from fedward_imaging.datasets.voxels.recorded_checks import Measure, check_changed
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.progress import phase
 from fedward_protocol.datasets.pools import is_pool
+from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
 
 __all__ = [
@@ -46,7 +48,9 @@ __all__ = [
     "find_folder",
     "find_labels",
     "has_no_labels",
+    "notices_for_program",
     "open_dataset",
+    "open_without_labels",
     "recorded_reader",
     "scan_reader",
 ]
@@ -63,6 +67,37 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
     found = find_folder(root, selection)
     with phase("finding the patients"):
         return Dataset(found, selection)
+
+
+def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
+    """Open the scans of a folder whose labels only a program can read; None if the hospital declares no patients.
+
+    Raises:
+        RefusedError: a declaration is damaged, or cannot be applied to the scans.
+    """
+    declared = read_declared_files(root, selection.data.format)
+    if declared.split_fault:
+        raise RefusedError(*declared.split_fault)
+    if not (declared.describes_patients or declared.has_patient_table or declared.has_damaged_classes):
+        return None
+    try:
+        folder = declared.record_in(find_unlabelled(root, declared.foreign))
+    except RefusedError:
+        if declared.describes_patients:
+            raise
+        return None  # the table may be the program's own
+    dataset = Dataset(folder, selection)
+    has_patients = any(case.patient for case in folder.cases)
+    return dataset if has_patients or declared.has_damaged_classes else None
+
+
+def notices_for_program(dataset: Dataset) -> list[Notice]:
+    """Return the warnings about the declarations that are not read, and about the scans that their gaps leave out."""
+    notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
+    if not dataset.selection.data.is_unlabelled:
+        return notices
+    left_out = [each.case.name for each in dataset.declared() if each.exclusion is Exclusion.NO_PATIENT]
+    return with_left_out_notice(notices, left_out)
 
 
 def find_labels(root: Path, layout: str) -> Folder:

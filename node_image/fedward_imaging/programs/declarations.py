@@ -15,15 +15,18 @@ from pathlib import Path
 from typing import cast
 
 from fedward.declarations import Declarations, Declared
-from fedward_imaging.datasets.cases import Notice
-from fedward_imaging.datasets.declared_files import DeclaredFiles, read_declared_files
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
-from fedward_imaging.datasets.discovery.label_free import find_unlabelled
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.json_files import read_text
-from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, open_dataset
+from fedward_imaging.datasets.opening import (
+    Dataset,
+    DeclaredCase,
+    Exclusion,
+    notices_for_program,
+    open_dataset,
+    open_without_labels,
+)
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
@@ -66,15 +69,6 @@ def read_declarations(root: Path, data: Data) -> Declarations:
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
 
-def notices_for_program(dataset: Dataset) -> list[Notice]:
-    """Return the warnings about the declarations that are not read, and about the scans that their gaps leave out."""
-    notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
-    if not dataset.selection.data.is_unlabelled:
-        return notices
-    left_out = [each.case.name for each in dataset.declared() if each.exclusion is Exclusion.NO_PATIENT]
-    return with_left_out_notice(notices, left_out)
-
-
 def open_if_known(root: Path, data: Data) -> Dataset | None:
     """Open a program's dataset; None if Fedward does not know its layout.
 
@@ -93,31 +87,10 @@ def open_if_known(root: Path, data: Data) -> Dataset | None:
     if name := _file_that_holds_out(root):
         raise RefusedError(reason, f"{name} holds out cases, which cannot be kept from the program: {cause}")
     has_files = reason not in (Reason.DATASET_EMPTY, Reason.DATASET_UNREADABLE)
-    if has_files and (dataset := _open_without_labels(root, data, read_declared_files(root, data.format))):
+    if has_files and (dataset := open_without_labels(root, Selection(data))):
         return dataset
     _log.warning("the program alone decides on patients and splits, because Fedward finds no cases: %s", cause)
     return None
-
-
-def _open_without_labels(root: Path, data: Data, declared: DeclaredFiles) -> Dataset | None:
-    """Open the scans of a folder whose labels only the program can read; None if the hospital declares no patients.
-
-    Raises:
-        RefusedError: the hospital's declarations cannot be applied to the scans.
-    """
-    if declared.split_fault:
-        raise RefusedError(*declared.split_fault)
-    if not (declared.describes_patients or declared.has_patient_table or declared.has_damaged_classes):
-        return None
-    try:
-        folder = find_unlabelled(root, declared.foreign)
-    except RefusedError:
-        if declared.describes_patients:
-            raise
-        return None  # the table may be the program's own
-    dataset = Dataset(folder, Selection(data))
-    has_patients = any(case.patient for case in folder.cases)
-    return dataset if has_patients or declared.has_damaged_classes else None
 
 
 def _file_that_holds_out(root: Path) -> str:

@@ -389,6 +389,13 @@ def test_a_wrong_field_about_patients_stops_a_program(tmp_path, fields):
         program(root, None)
 
 
+@pytest.mark.parametrize("file", ["exclude.xlsx", "labels.xlsx"])
+def test_a_damaged_workbook_stops_a_program(tmp_path, file):
+    root = build(tmp_path / "site", Layout(*PAIRS, {file: "PK, and no more"}, {}))
+    with pytest.raises(RefusedError, match=f"{file} is damaged"):
+        program(root, None)
+
+
 def test_a_policy_with_the_format_files_does_not_hide_a_damaged_declaration(tmp_path):
     root = build(tmp_path / "site", LAYOUTS["mapped patients"])
     assert inspect(root, "files").obstacle is None
