@@ -205,7 +205,9 @@ def _near_duplicates(
             of_scored[site.name, member] = signature
 
     signatures = list(owners)
-    pairs = find_near_copies(signatures, list(owners.values()))
+    scored_signatures = set(of_scored.values())
+    wanted = [position for position, signature in enumerate(signatures) if signature in scored_signatures]
+    pairs = find_near_copies(signatures, list(owners.values()), wanted)
     groups = groups_of((signatures[pair.first], signatures[pair.second]) for pair in pairs)
     uses |= uses_of_near_duplicates(uses, groups)
     return {case: uses[signature] for case, signature in of_scored.items() if signature in uses}

@@ -183,6 +183,15 @@ class Enrolment:
         pairs = zip(matched, allowed, strict=True)
         return [member is not None and not member.has_left and is_allowed for member, is_allowed in pairs]
 
+    def is_in_job(self) -> bool:
+        """Return whether this process reads the dataset for a job that keeps a cohort."""
+        return self._folder is not None
+
+    def follows_other_jobs(self) -> bool:
+        """Return whether the job takes over held-out patients from its study, or from the jobs that it continues."""
+        cohort = self._fixed()
+        return bool(cohort.study or cohort.earlier)
+
     def has_begun(self) -> bool:
         """Return whether the job's cohort, and so its split, is already fixed."""
         return bool(self._fixed().members)

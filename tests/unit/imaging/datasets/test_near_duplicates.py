@@ -70,6 +70,17 @@ def test_a_changed_picture_is_paired_with_its_original_only(change):
     assert groups_among(map(as_scan, pictures)) == [{3, 8}]
 
 
+def test_the_copies_of_a_few_wanted_scans_are_found_among_many_others():
+    def cropped(number):
+        return picture_of(number).crop((12, 3, 124, 116))
+
+    # Odd positions are outside the sample with which the unwanted scans are compared.
+    pictures = [*map(picture_of, range(101)), cropped(600), cropped(1), picture_of(600), picture_of(601)]
+    signatures = [signature_of(as_scan(picture)) for picture in pictures]
+    pairs = find_near_copies(signatures, list(map(str, range(105))), wanted=[102, 103, 104])
+    assert {(pair.first, pair.second) for pair in pairs} == {(1, 102), (101, 103)}
+
+
 def test_a_volume_is_found_with_other_units_and_another_order_of_channels():
     volumes = list(np.random.default_rng(0).random((5, 2, 40, 40, 10), np.float32))
     assert groups_among([*volumes, 1000 * volumes[1][::-1] - 300, as_scan(picture_of(0))]) == [{1, 5}]
@@ -138,12 +149,55 @@ def test_a_recorded_search_is_repeated_for_other_patients(tmp_path):
     assert len(search_once(tmp_path, signatures, ["P", "Q", "R", "S"])) == 2
 
 
-def test_a_begun_job_keeps_its_cohort(tmp_path, monkeypatch):
-    root = write_pictures(tmp_path / "scans", twins())
-    cohort = CohortFolder(tmp_path)
+def enter_job(root, monkeypatch):
+    cohort = CohortFolder(root.parent)
     cohort.data.write_bytes(bytes(root.resolve()))
     cohort.key.write_bytes(b"k" * 32)
     monkeypatch.setenv(VARIABLE, str(cohort.path))
+    return cohort
+
+
+WHOLE_SPLIT = {"training": ["a0", "a1", "a2", "a3", "b3"], "validation": ["b0", "b1"], "test": ["b2"]}
+
+
+@pytest.mark.parametrize(
+    ("declared", "split", "settings", "is_searched"),
+    [
+        ({}, None, {}, True),
+        ({"patientPattern": r"(a\d)"}, None, {}, True),
+        ({}, {"training": ["a0", "a1", "a2", "a3", "b2", "b3"], "validation": ["b0", "b1"]}, {}, True),
+        ({"oneCasePerPatient": True}, None, {}, False),
+        ({}, WHOLE_SPLIT, {}, False),
+        ({}, None, {"joins_near_copies": False}, False),
+    ],
+)
+def test_a_trainer_searches_only_if_that_can_change_the_split_of_the_check(
+    tmp_path, monkeypatch, declared, split, settings, is_searched
+):
+    root = write_pictures(tmp_path / "scans", twins(4), **declared)
+    if split:
+        (root / "split.json").write_text(json.dumps(split))
+    of_check = checked(root, **settings)
+    enter_job(root, monkeypatch)
+    of_trainer = checked(root, **settings)
+    assert len(of_check.near_copies.pairs) == 4
+    assert bool(of_trainer.near_copies.pairs) == is_searched
+    assert splits_of(of_trainer) == splits_of(of_check)
+
+
+def test_a_restarted_trainer_keeps_near_copies_together_without_a_search(tmp_path, monkeypatch):
+    root = write_pictures(tmp_path / "scans", twins(4))
+    cohort = enter_job(root, monkeypatch)
+    cases_of_job(checked(root))
+    cohort.found.rename(cohort.fixed)
+    restarted = checked(root)
+    assert restarted.near_copies.pairs == []
+    assert divided({each.case.name: each.split for each in cases_of_job(restarted).listed}) == []
+
+
+def test_a_begun_job_keeps_its_cohort(tmp_path, monkeypatch):
+    root = write_pictures(tmp_path / "scans", twins())
+    cohort = enter_job(root, monkeypatch)
     before = cases_of_job(checked(root, joins_near_copies=False))
     cohort.found.rename(cohort.fixed)
     assert divided({each.case.name: each.split for each in before.listed})
