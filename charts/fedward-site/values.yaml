@@ -57,8 +57,8 @@ gateway:
 inspection:
   resources:
     requests: {cpu: 500m, memory: 512Mi}
-    # One scan at a time is in memory.
-    limits: {memory: 4Gi}
+    # One scan at a time is in memory, and about 15 kB for each case. This holds 500,000 2D images.
+    limits: {memory: 8Gi}
 
 # Registry that the images are pulled from, for example registry.hospital.example/fedward.
 imageRegistry: ""
