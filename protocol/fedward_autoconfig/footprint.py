@@ -20,6 +20,8 @@ CACHE_SHARE = 0.5
 PREPARATION_SHARE = 0.6
 """The share of a pod's free memory for scans that are preprocessed before training. The cache may take a quarter."""
 
+_MAX_EXACT_FEATURE_BYTES = 128 << 20
+"""A site keeps features up to this size in single precision, in which its scores have the digits of a prediction."""
 _FILE_SYSTEM = 1.1
 """A volume must be this much larger than its files."""
 _IMAGE = 4
@@ -146,3 +148,11 @@ def resampled_shape(scan: ScanSize, plan: Plan) -> tuple[int, ...]:
     """Return about the shape that a scan has at the plan's spacing."""
     axes = zip(scan.shape, scan.spacing, target_spacing(plan), strict=False)
     return tuple(max(1, round(length * own / (target or own))) for length, own, target in axes)
+
+
+def halves_features(cases: int, features: int, *, is_private: bool) -> bool:
+    """Return whether a trainer holds the `features` of each of its `cases` for a linear head in half precision."""
+    if is_private:
+        # One patient more must not change what all others contribute.
+        return False
+    return 4 * cases * features > _MAX_EXACT_FEATURE_BYTES

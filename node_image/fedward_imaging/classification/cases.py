@@ -12,7 +12,7 @@ import torch
 from numpy.typing import NDArray
 
 import fedward
-from fedward_autoconfig.footprint import classification_footprint
+from fedward_autoconfig.footprint import classification_footprint, halves_features
 from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
@@ -21,12 +21,13 @@ from fedward_imaging.datasets.classified_cases import Example, examples_of_job
 from fedward_imaging.datasets.job_cases import Split
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset
-from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.selection import Selection, may_be_private
 from fedward_imaging.datasets.voxels.checks import check_each
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.training.cache import Arrays
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases, preparing_bytes
 from fedward_imaging.training.threads import one_torch_thread, thread_with_all_cores
+from fedward_protocol.classifier import head_inputs
 from fedward_protocol.plan import Plan
 
 Features: TypeAlias = NDArray[np.float32]
@@ -37,19 +38,25 @@ Pictures: TypeAlias = Callable[[], torch.Tensor]
 def load_features(
     job: fedward.Job, plan: Plan, threads: int, compute: Callable[[torch.Tensor], Features], store: FeatureStore
 ) -> Split[Example[Features]]:
-    """Read each case that the store lacks, and keep only its features.
+    """Read each case that the store lacks, and keep only its features, which a large site holds in half precision.
 
     Raises:
         RefusedError: a dataset cannot be used.
     """
     channels = wanted_channels(plan.data)
+    is_private = may_be_private(plan.training, plan.evaluation, None)
 
     def keep(scan: Scan) -> Features:
         return backbone.submit(compute, pictures_of_scan(scan, plan)).result()
 
     def check(folder: Folder) -> list[Checked[Features]]:
         needs = preparing_bytes(folder, plan, classification_footprint)
-        return check_each(folder, lambda at: store.check(folder, folder.cases[at], channels, keep), needs, threads)
+        is_halved = halves_features(len(folder.cases), head_inputs(plan), is_private=is_private)
+
+        def check_one(position: int) -> Checked[Features]:
+            return store.check(folder, folder.cases[position], channels, keep, is_halved)
+
+        return check_each(folder, check_one, needs, threads)
 
     with thread_with_all_cores() as backbone, one_torch_thread():
         split = _load(job, plan, lambda dataset: dataset.check(check))

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from fedward_imaging.classification import head
+from fedward_imaging.classification.feature_rows import FeatureRows
 from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
 from fedward_protocol.classifier import SOLVER_MEMORY, rounds_per_penalty
@@ -78,7 +79,7 @@ class ExactFit:
         counts: the number of logits of each target.
     """
 
-    def __init__(self, features: Floats, classes: Classes, counts: Sequence[int]) -> None:
+    def __init__(self, features: Floats | FeatureRows, classes: Classes, counts: Sequence[int]) -> None:
         self._features = features
         self._classes = classes
         self._counts = counts

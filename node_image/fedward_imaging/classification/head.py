@@ -41,6 +41,9 @@ def equal_length(features: Floats) -> Floats:
 
     This limits how much one case can change the mean over all cases.
     """
+    if features.dtype == np.float16:
+        # A large site holds its features in half precision, which is too coarse to compute in.
+        features = features.astype(np.float32)
     lengths = np.sqrt(np.mean(np.square(features), axis=1, keepdims=True))
     return np.asarray(features / np.maximum(lengths, 1e-12))
 

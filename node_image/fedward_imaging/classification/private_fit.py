@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from fedward_imaging.classification import head
+from fedward_imaging.classification.feature_rows import FeatureRows
 from fedward_imaging.classification.head import MEAN, Tensors
 from fedward_imaging.classification.logistic import Classes, Floats, residuals
 from fedward_imaging.training.private_mean import Noise as Noise
@@ -41,7 +42,12 @@ class PrivateFit:
     """
 
     def __init__(
-        self, features: Floats, classes: Classes, patients: Sequence[str], counts: Sequence[int], noise: Noise
+        self,
+        features: Floats | FeatureRows,
+        classes: Classes,
+        patients: Sequence[str],
+        counts: Sequence[int],
+        noise: Noise,
     ) -> None:
         self._features = features
         self._classes = classes

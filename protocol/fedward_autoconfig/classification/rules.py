@@ -18,6 +18,7 @@ from fedward_autoconfig.classification.picture_size import (
 )
 from fedward_autoconfig.classification.targets import choose_classes
 from fedward_autoconfig.classification.thresholds import choose_positive_shares
+from fedward_autoconfig.footprint import halves_features
 from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.small_sites import chance_of_validation
@@ -280,11 +281,24 @@ def _choose_levels(draft: Draft, architecture: Architecture, samples: list[int],
     logits = sum(logit_counts(Data.model_validate(draft.get("data"))))
     if HEAD_COPIES * logits * case_bytes > _MAX_HEAD_BYTES:
         is_wide, reason = False, "with so many classes, the middle blocks would make each round's transfer too large"
-    elif 2 * max(samples) * case_bytes > memory_gib * 2**30 / 2:  # a trainer holds its features twice
-        is_wide, reason = False, "the middle blocks' features of so many cases would take over half of the memory"
+    elif _feature_bytes(draft, max(samples)) > memory_gib * 2**30 / 2:
+        is_wide = False
+        reason = "the middle blocks' features of so many cases would take over half of model.auto.memory"
     else:
         is_wide, reason = True, "the middle blocks keep texture and outline, which the last one discards"
     draft.choose("model.network.args.multi_level", is_wide, reason)
+
+
+def _feature_bytes(draft: Draft, cases: int) -> int:
+    """Return the memory that a trainer takes for the multi-level features of so many cases."""
+    features = _case_features(draft, multi_level=True)
+    single_precision = 4 * cases * features
+    if not draft.can_use(Capability.COMPACT_FEATURES):
+        # An older trainer holds them twice.
+        return 2 * single_precision
+    if halves_features(cases, features, is_private=draft.get("evaluation.noise") is not None):
+        return single_precision // 2
+    return single_precision
 
 
 def _case_features(draft: Draft, *, multi_level: bool | None = None) -> int:

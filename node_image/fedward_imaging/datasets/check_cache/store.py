@@ -16,8 +16,11 @@ from typing import Any, NamedTuple
 _log = logging.getLogger(__name__)
 
 _SAVE_EVERY_S = 1.0
-_PAGES_IN_MEMORY = 1 << 15
-"""The limit of a store without a file, in pages of 4 KiB."""
+_BYTES_IN_MEMORY = 128 << 20
+"""The limit of a store without a file."""
+_PAGE_BYTES = 4096
+_MIN_PAGES = 3
+"""The pages of an empty table and its index. SQLite would ignore a limit of 0."""
 _TABLE = "CREATE TABLE IF NOT EXISTS entries (subject, question, version, value, checksum, UNIQUE (subject, question))"
 _PASSING = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_FULL)
 """The errors after which the stored entries are still of use."""
@@ -40,10 +43,14 @@ class Key(NamedTuple):
 
 
 class Store:
-    """A table of values that threads and processes can share. Without a `path`, it lies in memory."""
+    """A table of values that threads and processes can share. Without a `path`, it lies in memory.
 
-    def __init__(self, path: Path | None = None) -> None:
+    A file that has reached `max_bytes` takes no further values, like one on a full disk.
+    """
+
+    def __init__(self, path: Path | None = None, max_bytes: int | None = None) -> None:
         self._path = path
+        self._max_bytes = max_bytes if path else _BYTES_IN_MEMORY
         self._has_warned = False
         self._lock = threading.RLock()
         self._unsaved: dict[Key, bytes] = {}
@@ -128,8 +135,9 @@ class Store:
             self._database.execute("PRAGMA secure_delete = ON")
             # An inspection has no writable /tmp, and no erasure would reach what is written there.
             self._database.execute("PRAGMA temp_store = MEMORY")
-            if self._path is None:
-                self._database.execute(f"PRAGMA max_page_count = {_PAGES_IN_MEMORY}")
+            if self._max_bytes is not None:
+                pages = max(_MIN_PAGES, self._max_bytes // _PAGE_BYTES)
+                self._database.execute(f"PRAGMA max_page_count = {pages}")
             self._database.execute(_TABLE)
             self._database.execute("DROP TABLE IF EXISTS features")  # of 0.7, where no withdrawal would reach them
         except (sqlite3.Error, UnicodeError) as error:

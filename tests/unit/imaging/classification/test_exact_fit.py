@@ -2,11 +2,13 @@
 
 import numpy as np
 import pytest
+from scipy.special import expit
 from sklearn.linear_model import LogisticRegression
 from sklearn.preprocessing import StandardScaler, normalize
 from tests.unit.imaging.classification.factories import averaged_round
 
 from fedward_imaging.classification.exact_fit import ExactFit, can_change_statistics, first_tensors, penalty_in
+from fedward_imaging.classification.feature_rows import FeatureRows, in_half_precision
 from fedward_imaging.classification.head import MEAN, SQUARES, logits_of
 from fedward_imaging.classification.head_check import distances
 from fedward_imaging.classification.logistic import UNKNOWN, log_probabilities
@@ -137,3 +139,12 @@ def test_one_patient_changes_few_of_the_means_that_a_late_site_sends():
         sent.append(tensors[MEAN] / np.abs(tensors[MEAN]).max(initial=1e-9))
 
     assert np.count_nonzero(~np.isclose(*sent)) <= 2
+
+
+def test_features_in_half_precision_give_the_same_probabilities():
+    sites = unlike_sites(2)
+    halved = [(FeatureRows(list(map(in_half_precision, features))), classes) for features, classes in sites]
+    exact = logits_of(sites[0][0], list(federate(sites, [1]).values())[-1])
+    rounded = logits_of(halved[0][0][:], list(federate(halved, [1]).values())[-1])
+    assert rounded.dtype == exact.dtype
+    assert expit(rounded) == pytest.approx(expit(exact), abs=0.002)

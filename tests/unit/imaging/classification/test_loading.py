@@ -57,6 +57,32 @@ def test_a_restart_computes_only_the_features_of_changed_pictures(job):
     assert len(start(5, b"another plan")) == 10
 
 
+def test_features_take_no_more_disk_than_the_cache_may(job, monkeypatch):
+    from fedward_imaging.classification.cases import load_features
+    from fedward_imaging.classification.feature_store import FeatureStore
+
+    monkeypatch.setenv("FEDWARD_CACHE_BYTES", "100000")
+    features = np.random.default_rng(0).random(5000, np.float32)
+    store = FeatureStore(job.state / "features.db", b"")
+    split = load_features(job, classifier_plan(normalization=WINDOW), 1, lambda _: features, store)
+    assert len(split.listed) == 10
+    assert (job.state / "features.db").stat().st_size <= 100_000
+
+
+def test_a_large_site_keeps_features_in_half_precision_also_from_an_earlier_start(job):
+    from fedward_imaging.classification.feature_store import FeatureStore
+    from fedward_imaging.datasets.discovery.classified import find_classified
+
+    folder = find_classified(job.folders[0])
+    store = FeatureStore(job.state / "features.db", b"")
+    stored, new = folder.cases[:2]
+    store.check(folder, stored, folder.channels, lambda _: np.float32([3e6, 4e6]))
+    for case, computed in ((stored, [1, 0]), (new, [3e6, 4e6]), (new, [1, 0])):
+        kept = store.check(folder, case, folder.channels, lambda _, own=computed: np.float32(own), is_halved=True).kept
+        assert kept.dtype == np.float16
+        assert kept.tolist() == pytest.approx([0.6 * 2**0.5, 0.8 * 2**0.5], rel=1e-3)
+
+
 def test_pictures_outlast_a_restart_as_far_as_the_cache_rate_allows(job, monkeypatch):
     from fedward_imaging.classification.cases import load_pictures
 
