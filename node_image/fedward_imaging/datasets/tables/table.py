@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import csv
-import io
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from itertools import islice
@@ -24,6 +23,7 @@ READABLE_ENDINGS = (".csv", ".tsv", ".xlsx")
 MAX_TABLE_BYTES = 128 << 20
 
 _LABELS = re.compile(r"labels?((\.csv|\.tsv)+(\.txt)?|(\.csv)?\.(xlsx?|ods|numbers))", re.IGNORECASE)
+_LINE = re.compile(r"[^\r\n]+(\r\n?|\n)?|\r\n?|\n")
 _DELIMITERS = ",;\t|"
 _MAX_LINES_ABOVE_HEADER = 30
 _HEAD_BYTES = 1 << 16
@@ -209,8 +209,9 @@ def _best_header(first_rows: Sequence[Row], is_known: Callable[[str], bool]) -> 
 
 def _first_rows(text: str, delimiter: str) -> list[Row]:
     """Parse the first lines of a CSV text with a candidate `delimiter`, stopping silently at a syntax error."""
-    start = "".join(islice(io.StringIO(text, newline=""), 2 * _MAX_LINES_ABOVE_HEADER))
-    reader = csv.reader(io.StringIO(start, newline=""), delimiter=delimiter, skipinitialspace=True)
+    reader = csv.reader(
+        islice(_lines_of(text), 2 * _MAX_LINES_ABOVE_HEADER), delimiter=delimiter, skipinitialspace=True
+    )
     rows = []
     line = 1
     try:
@@ -225,7 +226,7 @@ def _first_rows(text: str, delimiter: str) -> list[Row]:
 def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
     """Parse the rows of a CSV text, beginning with the row `header`. Raise TableError if its quotes are broken."""
     first_line = header.line
-    lines = io.StringIO(text, newline="").readlines()[first_line - 1 :]
+    lines = list(islice(_lines_of(text.rstrip("\r\n")), first_line - 1, None))
     # A last line of our own shows whether a quote is still open; the strict reader would also refuse `"a" ,b`.
     lines += ["\n", "end"]
     reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
@@ -237,11 +238,17 @@ def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
             if has_stray_quote(lines[line - first_line : reader.line_num], delimiter):
                 cause = f"opens a quote in line {line} and never closes it"
                 raise TableError(path, cause, header.cells, remedy="close or remove it")
-            rows.append(Row(line, tuple(map(clean, cells))))
+            if any(cells):
+                rows.append(Row(line, tuple(map(clean, cells))))
             line = first_line + reader.line_num
     except csv.Error:
         raise TableError(path, f"cannot be read from line {line} on", header.cells, remedy="check its quotes") from None
     return rows[:-1]
+
+
+def _lines_of(text: str) -> Iterator[str]:
+    """Yield a text's lines with their ends. A StringIO would first copy the text, with four bytes for a character."""
+    return (match[0] for match in _LINE.finditer(text))
 
 
 def _row(line: int, cells: Sequence[str]) -> Row:

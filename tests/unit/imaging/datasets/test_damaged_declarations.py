@@ -342,6 +342,13 @@ def test_a_local_run_of_a_program_names_a_table_that_is_not_read(tmp_path):
     assert ["patients.csv" in str(each) for each in opt_out_findings(job)] == [True]
 
 
+@pytest.mark.thorough
+def test_a_table_above_32_mib_gives_its_patients(tmp_path):
+    rows = PATIENTS + "".join(f"other{number},Q{number},{'x' * 100_000}\n" for number in range(340))
+    layout = Layout(*PAIRS, {"patients.csv": rows})
+    assert sorted(set(CASES) - set(built_in_task(build(tmp_path / "site", layout), layout))) == ["s106", "s112"]
+
+
 def test_a_quoted_cell_may_span_lines(tmp_path):
     rows = table(case="{}", patient=PATIENT, consent="yes").replace("a, b", "first line,\nsecond line")
     layout = Layout(*PAIRS, {"labels.csv": rows})
