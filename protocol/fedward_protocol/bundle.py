@@ -7,6 +7,7 @@ sub-folders, which it leaves out: scripts/networks/unet.py has the key networks.
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 
 from fedward_protocol.reasons import Reason, RefusedError
@@ -53,6 +54,14 @@ def path_in_bundle(key: str) -> PurePosixPath:
     if not key.endswith(".py"):
         return PurePosixPath("configs", key)
     return PurePosixPath("scripts", *key.removesuffix(".py").split(".")).with_suffix(".py")
+
+
+def files_by_path(files: Mapping[str, str]) -> dict[str, str]:
+    """Return a bundle's files by their paths instead of their keys in the ConfigMap.
+
+    scripts/ becomes a package, because MONAI cannot import a folder that has no `__init__.py`.
+    """
+    return {"scripts/__init__.py": ""} | {str(path_in_bundle(key)): text for key, text in files.items()}
 
 
 def is_case_list(text: str) -> bool:

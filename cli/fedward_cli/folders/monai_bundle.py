@@ -25,7 +25,7 @@ from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_imaging.segmentation.probe_weights import BACKBONE
 from fedward_imaging.segmentation.specification import is_softmax, network_arguments, slice_plane
 from fedward_imaging.training.description import DESCRIPTION, describe
-from fedward_protocol.bundle import path_in_bundle
+from fedward_protocol.bundle import files_by_path
 from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.plan.scaling import repaired_channels
 from fedward_protocol.profiles import PROFILES
@@ -107,7 +107,7 @@ def bundle_files(
     if plan.model.bundle is not None:
         files = plan.model.bundle.files
         train = next((name for name in files if name.startswith("train.")), "train.json")
-        own = {str(path_in_bundle(name)): text for name, text in files.items()}
+        own = files_by_path(files)
         if re.search(r"""(?<!\w)network_def["']?\s*:""", files.get(train, "")):
             return own | {"load.py": _loader(train)}
         parts = (resources.files("fedward_imaging.training") / "bundle_parts.py").read_text(encoding="utf-8")

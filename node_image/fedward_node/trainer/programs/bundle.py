@@ -40,7 +40,7 @@ from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
 from fedward_imaging.training.bundle_parts import as_one, components, engine_keys, network_keys
 from fedward_imaging.training.device import prepare_device
 from fedward_node.trainer.programs.bundle_cases import CaseLists
-from fedward_protocol.bundle import BUNDLE_FOLDER, is_case_list, path_in_bundle
+from fedward_protocol.bundle import BUNDLE_FOLDER, files_by_path, is_case_list
 from fedward_protocol.plan import metric_name, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -108,11 +108,10 @@ class Bundle:
         for key, text in files.items():
             if key.endswith(".json") and is_case_list(text):
                 raise self._refused(f"{key} lists cases; move it from the ConfigMap to the datasets' folders")
-            path = folder / path_in_bundle(key)
+        for name, text in files_by_path(files).items():
+            path = folder / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, "utf-8")
-        (folder / "scripts").mkdir(exist_ok=True)
-        (folder / "scripts" / "__init__.py").touch()
         sys.path.insert(0, str(self.folder))
         self._configs = {path.stem: path for path in sorted((self.folder / "configs").glob("*.[jy]*"))}
         if "train" not in self._configs:

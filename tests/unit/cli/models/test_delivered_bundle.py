@@ -144,6 +144,7 @@ def test_a_researchers_bundle_is_written_with_a_loader(plan):
     assert '"train.yaml"' in written.pop("load.py")
     assert written == {
         "configs/train.yaml": "network_def: 1",
+        "scripts/__init__.py": "",
         "scripts/losses.py": "x = 1",
         "scripts/networks/unet.py": "y = 2",
     }
