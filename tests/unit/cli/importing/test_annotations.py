@@ -114,6 +114,16 @@ def test_the_split_and_the_opt_outs_of_an_export_are_kept(tmp_path):
     assert sides == {"a1": "training", "c3": "training", "d4": "validation"}
 
 
+@pytest.mark.parametrize("name", ["opt-out.txt", "consent.csv"])
+def test_an_export_whose_opt_outs_are_a_dangling_link_is_not_imported(tmp_path, name):
+    coco(tmp_path / "in", {"cell": POLYGON})
+    (tmp_path / "in" / name).symlink_to("missing")
+    code, text = data("import", tmp_path / "in", tmp_path / "out")
+    assert code != 0
+    assert name in text
+    assert not list(tmp_path.glob("out/*"))
+
+
 @pytest.mark.parametrize(
     ("export", "shapes", "cause"),
     [

@@ -128,6 +128,13 @@ def test_units_become_millimetres_and_labels_keep_the_scans_header(tmp_path):
     assert (written.header.get_xyzt_units()[0], written.header["descrip"]) == ("micron", b"")
 
 
+def test_a_tiff_stack_whose_spacing_is_a_dangling_link_gets_no_default(tmp_path):
+    tifffile.imwrite(tmp_path / "e_0000.tif", VOXELS.T)
+    (tmp_path / "e.json").symlink_to("missing")
+    with pytest.raises(RefusedError, match="spacing"):
+        read(tmp_path / "e_0000.tif")
+
+
 def test_scaled_big_endian_and_freesurfer_values_equal_nibabels(tmp_path):
     header = nibabel.Nifti1Header(endianness=">")
     nibabel.save(nibabel.Nifti1Image(VOXELS / 7, np.eye(4), header, dtype=np.int16), tmp_path / "a.nii.gz")
