@@ -153,6 +153,7 @@ def predict_all(
         log.note(assumption)
     of_what = " of synthetic scans" if are_synthetic else ""
     log.say(f"wrote {log.written} of {len(cases)} masks{of_what} to {out}, and their volumes to {output.table.name}")
+    _count_empty(scans, log)
     if overlapping and log.written:
         folder = output.masks.folder / "REGION"
         log.say(f"regions can overlap and cover each other in those masks, so each is also written whole to {folder}")
@@ -226,3 +227,9 @@ def _predict(
         result = output.add(case, prediction)
     page.add(case.name, prediction)
     return result
+
+
+def _count_empty(scans: Sequence[Prediction], log: Log) -> None:
+    written = [scan for scan in scans if scan.failure is None]
+    if empty := sum(not any(region.voxels for region in scan.regions.values()) for scan in written):
+        log.say(f"the model found nothing in {empty} of these scans")

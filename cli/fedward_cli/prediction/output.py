@@ -22,7 +22,19 @@ if TYPE_CHECKING:
 VOLUMES = "volumes.csv"
 SCRATCH_PREFIX = ".fedward-scratch-"
 PROBABILITIES = "probabilities"
-COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note", "confidence", "partial")
+COLUMNS = (
+    "case",
+    "region",
+    "value",
+    "voxels",
+    "volume_ml",
+    "label_voxels",
+    "scan",
+    "note",
+    "confidence",
+    "partial",
+    "lesions",
+)
 _SEG = ".seg.dcm"
 _RTSTRUCT = ".rtstruct.dcm"
 _ENDINGS = (".nii.gz", ".png", _SEG, _RTSTRUCT, *COPY_ENDINGS)
@@ -104,7 +116,7 @@ class LabelMaps:
             volume = None if size.millilitres is None else float(f"{size.millilitres:.7g}")
             confidence = None if size.confidence is None else round(size.confidence, 4)
             regions[size.label.region] = results.PredictedRegion(
-                size.label.value, size.voxels, volume, size.label_voxels, confidence, size.partial
+                size.label.value, size.voxels, volume, size.label_voxels, confidence, size.partial, size.lesions
             )
         scan = Path(first_file(case))
         return results.Prediction(case.name, scan, tuple(prediction.warnings), label_map=label_map, regions=regions)
@@ -124,10 +136,10 @@ def volume_rows(scans: Iterable[results.Prediction]) -> Iterator[Sequence[object
     for result in scans:
         scan, note = str(result.scan), note_of(result)
         if result.failure is not None:
-            yield result.case, "", "", "", "", "", scan, note, "", ""
+            yield result.case, "", "", "", "", "", scan, note, "", "", ""
         for name, each in result.regions.items():
             sizes = (each.voxels, each.volume_ml, each.label_voxels)
-            yield result.case, name, each.value, *sizes, scan, note, each.confidence, each.partial
+            yield result.case, name, each.value, *sizes, scan, note, each.confidence, each.partial, each.lesions
 
 
 def note_of(result: results.Prediction) -> str:

@@ -35,7 +35,8 @@ class _Card:
 class OutlinesPage(RankedPage):
     """Builds the page `outlines.html` while `fedward predict` segments scans.
 
-    The page draws the predictions that most need a review: first those with warnings, then the least confident.
+    The page draws the predictions that most need a review: first those with warnings, then the least confident. An
+    empty mask comes after all findings, unless the model finds one of its regions in nearly every scan.
 
     Args:
         channels: the names of the model's channels, in its order.
@@ -52,7 +53,8 @@ class OutlinesPage(RankedPage):
         found = [size for size in prediction.sizes if size.voxels]
         weakest = min(found, key=lambda size: size.confidence or 0, default=None)
         draw = None if prediction.scan is None else partial(self._draw, name, prediction.scan, prediction, weakest)
-        self._add(prediction.warnings, (weakest.confidence or 0.0) if weakest else 0.0, draw)
+        confidence = (weakest.confidence or 0.0) if weakest else 0.0
+        self._add(prediction.warnings, confidence, draw, is_negative=not (found or prediction.lacks_expected))
 
     def _draw(self, name: str, scan: Images, prediction: Prediction, weakest: RegionSize | None) -> _Card:
         shape = prediction.labels.shape

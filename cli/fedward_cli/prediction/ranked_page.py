@@ -28,27 +28,36 @@ class RankedPage:
     def __init__(self, template: str, most: int = MOST_RESULTS) -> None:
         self._template = template
         self._most = most
-        self._cards: list[tuple[tuple[bool, float], object]] = []
+        self._cards: list[tuple[tuple[bool, bool, float], object]] = []
         self._failures: list[tuple[str, str]] = []
         self._written = 0
         self._noted = 0
+        self._negatives = 0
         self.latest: dict[str, Any] = {}
 
-    def _add(self, notes: Sequence[str], confidence: float, draw: Callable[[], Any] | None) -> None:
-        """Count a result, and call `draw` for its card if it is among those that most need a review so far."""
+    def _add(
+        self, notes: Sequence[str], confidence: float, draw: Callable[[], Any] | None, *, is_negative: bool = False
+    ) -> None:
+        """Count a result, and call `draw` for its card if it is among those that most need a review so far.
+
+        A negative result has nothing to show, so it comes after all others, even if it has notes.
+        """
         rank = (not notes, float(confidence))
-        is_shown = len(self._cards) < self._most or rank < self._cards[-1][0]
-        self.latest = {"rank": rank, "card": asdict(draw()) if draw is not None and is_shown else None}
+        is_shown = len(self._cards) < self._most or (is_negative, *rank) < self._cards[-1][0]
+        card = asdict(draw()) if draw is not None and is_shown else None
+        self.latest = {"rank": rank, "card": card, "is_negative": is_negative}
         self.restore(self.latest)
 
     def restore(self, entry: Mapping[str, Any]) -> None:
         """Count a result from what `latest` held for it, without reading its scan."""
         is_plain, confidence = entry["rank"]
+        is_negative = entry.get("is_negative", False)  # journals before version 0.12 lack it
         if entry["card"] is not None:
-            bisect.insort(self._cards, ((is_plain, confidence), entry["card"]), key=lambda each: each[0])
+            bisect.insort(self._cards, ((is_negative, is_plain, confidence), entry["card"]), key=lambda each: each[0])
             del self._cards[self._most :]
         self._written += 1
         self._noted += not is_plain
+        self._negatives += is_negative
 
     def add_failure(self, name: str, cause: str) -> None:
         """Count a scan that has no result."""
@@ -70,6 +79,7 @@ class RankedPage:
             cards=[card for _, card in self._cards],
             written=self._written,
             noted=self._noted,
+            negatives=self._negatives,
             failed=len(self._failures),
             failures=self._failures[:MOST_RESULTS],
             facts=facts,

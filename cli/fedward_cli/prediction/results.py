@@ -18,6 +18,7 @@ class PredictedRegion:
         confidence: from 0 to 1; it is 0 if the region is empty.
         partial: "edge" or "blank" if the region reaches the scan's edge or blank slices, so that it may be larger;
             otherwise empty. It is "unknown" for a result of an earlier release.
+        lesions: the number of lesions, in which nearby fragments count as one; None for a result of an earlier release.
     """
 
     value: int
@@ -26,6 +27,7 @@ class PredictedRegion:
     label_voxels: int
     confidence: float | None
     partial: str = "unknown"
+    lesions: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

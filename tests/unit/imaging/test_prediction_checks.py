@@ -101,6 +101,8 @@ def test_an_empty_region_gets_a_note_only_if_nearly_all_validation_results_have_
     limits = Limits.read(rows, ["liver", "tumour"])
     assert limits.notes({"liver": 0.95, "tumour": 0}) == []
     assert len(limits.notes({"liver": 0, "tumour": 0.95})) == 1
+    assert len(limits.notes({"liver": 0, "tumour": 0})) == 1
+    assert limits.notes({"tumour": 0}) == []
 
 
 @pytest.mark.torch

@@ -109,8 +109,10 @@ def test_a_prediction_that_a_release_began_is_finished_with_todays_results(tmp_p
         assert "2 of 3 scans have a result" in capsys.readouterr().out
         (table,) = api.predict(model, scans, out=root / "whole").folder.glob("*.csv")
         expected = table.read_bytes().splitlines()
-        if version == "0.8.0" and table.name == "volumes.csv":  # it did not test whether a region is partial
-            expected = [row.rpartition(b",")[0] + b",unknown" if row[:2] in (b"a,", b"b,") else row for row in expected]
+        if table.name == "volumes.csv":
+            # No release up to 0.11 has counted lesions, and 0.8 did not test whether a region is partial.
+            cells, ending = (2, b",unknown,") if version == "0.8.0" else (1, b",")
+            expected = [row.rsplit(b",", cells)[0] + ending if row[:2] in (b"a,", b"b,") else row for row in expected]
         # The notes that a release has stored keep their wording.
         found = (out / table.name).read_bytes().replace(b"check its outline", b"review its mask")
         assert found.splitlines() == expected

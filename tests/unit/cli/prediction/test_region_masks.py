@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 from hack.dicom_files import write_series
 from PIL import Image
+from scipy import ndimage
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.prediction.new_scans import save
 from tests.unit.imaging.datasets.sites import declare
@@ -19,7 +20,7 @@ from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.run import predict_with
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.opening import scan_reader
-from fedward_imaging.io.reading import read_grid
+from fedward_imaging.io.reading import read_file, read_grid
 from fedward_imaging.survey.measurements import mask_of
 
 pytestmark = pytest.mark.torch
@@ -120,3 +121,16 @@ def test_a_resumed_call_keeps_an_edited_mask_from_being_replaced_and_completes_t
     journal.write_text(re.sub(r', "masks/[^"]*": "[0-9a-f]*"', "", journal.read_text()))
     assert models.predict(model, scans, "--out", out) == 0
     assert masks_in(out / "masks") == ALL_MASKS
+
+
+def test_the_table_counts_the_lesions_of_each_whole_region(tmp_path):
+    model = untrained(tmp_path / "model")
+    image = np.ones((64, 64))
+    image[4:12, 4:12] = image[40:48, 40:48] = image[4:12, 50:58] = 255
+    save(tmp_path / "scans/a.png", image)
+    assert models.predict(model, tmp_path / "scans", "--out", tmp_path / "out") == 0
+
+    for row in models.table(tmp_path / "out"):
+        mask = read_file(tmp_path / f"out/masks/{row['region']}/a.png").values.squeeze() > 0
+        _, lesions = ndimage.label(ndimage.binary_dilation(mask, np.ones((7, 7))), np.ones((3, 3)))
+        assert int(row["lesions"]) == lesions

@@ -195,3 +195,24 @@ def test_of_1000_predictions_the_page_has_the_most_doubtful_and_stays_small_and_
     assert list(map(int, re.findall(r"<h3>scan(\d+)", page.read_text("utf-8")))) == [999, *range(47)]
     assert page.stat().st_size < 8e6
     assert stat.S_IMODE(page.stat().st_mode) == 0o600
+
+
+def test_findings_come_before_empty_masks_unless_the_region_is_expected(tmp_path):
+    from fedward_imaging.segmentation.prediction.predictor import Prediction, RegionSize
+
+    scan = Images(np.random.default_rng(0).random((1, 8, 8, 1), np.float32), np.eye(4), None)
+    page = OutlinesPage(["image"], ["lesion"])
+
+    def add(name, mask, notes=(), **fields):
+        size = RegionSize(LabelValue(region="lesion", value=1), mask.sum(), None, mask.sum(), 0.9 * mask.any())
+        page.add(name, Prediction(mask, None, [size], list(notes), {"lesion": lambda: mask}, scan, **fields))
+
+    empty = np.zeros((8, 8, 1), bool)
+    for number in range(60):
+        add(f"healthy{number}", empty, ["the scan is unusual"])
+    add("with-finding", ~empty)
+    add("without-organ", empty, ["the model found nothing"], lacks_expected=True)
+    page.write(tmp_path / "outlines.html", {}, [], [], is_synthetic=False)
+
+    text = (tmp_path / "outlines.html").read_text()
+    assert text.index("without-organ") < text.index("with-finding") < text.index("healthy0")
