@@ -132,7 +132,8 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
         for index, name in enumerate(folder.label_values)
         if name in expected and not any(case.measurement.voxels[index] for case in cases)
     ]
-    if absent:
+    is_healthy_cohort = folder.missing_is_empty and not any(case.measurement.voxels.any() for case in cases)
+    if absent and not is_healthy_cohort:
         message = f"no case has these declared labels: {listed(absent)}"
         remedy = (
             'If these structures are visible but not annotated, list them under "undrawn" in dataset.json. '

@@ -12,6 +12,7 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
 from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata, show_duration
@@ -212,6 +213,8 @@ class Planner:
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights, ancestors)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])
+        if plan.rounds.count and (lack := lack_of_findings(plan.training_sites, statistics, plan.data)):
+            return Problem(reasons.SPEC_INVALID, lack[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:

@@ -76,7 +76,7 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
         *_channels(sites),
         *_label_names(sites, labels),
         *_label_values([] if is_brats else labels),
-        *_label_use(labels),
+        *_label_use(sites, labels),
         *_overlap(sites),
     ]
 
@@ -208,13 +208,15 @@ def _label_values(labels: _Labels) -> Iterator[Difference]:
     yield Difference(NoticeCode.LABEL_VALUES_DIFFER, tuple(sites), message, remedy)
 
 
-def _label_use(labels: _Labels) -> Iterator[Difference]:
+def _label_use(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
+    # A dataset without any finding is usable only if it declares that its patients are healthy.
+    healthy = {site for site, each in sites.items() if all(label.cases == 0 for label in each.labels)}
     unused: dict[str, list[str]] = defaultdict(list)
     for label in labels:
         drawn = {site: each for site, each in label.items() if each.drawn}
         without = [site for site, each in drawn.items() if each.cases == 0]
         if len(without) < len(drawn):
-            for site in without:
+            for site in set(without) - healthy:
                 unused[site].append(_name(label))
     for site, names in sorted(unused.items()):
         message = f"labels that other sites have annotated do not occur in any case at {site}: {listed(names)}"

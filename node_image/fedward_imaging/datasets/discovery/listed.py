@@ -94,12 +94,16 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
         # Challenges list validation scans whose labels they withhold.
         test += validation
         validation = []
-    if "training" not in document and not isinstance(document.get("dataset"), dict):
+    has_list = "training" in document or isinstance(document.get("dataset"), dict)
+    if not has_list:
         held_out = {_identity(files, entry) for entry in validation + test}
         training = [entry for entry in training if _identity(files, entry) not in held_out]
     entries = _with_splits(description, training, validation)
     _check_one_split_each(files, entries, test)
     cases, repeated = _distinct_cases(files, entries)
+    # A listed mask that is missing is a fault, and no sign of health.
+    if description.missing_is_empty and not has_list:
+        cases = [case if case.label or case.masks or case.fault else replace(case, is_blank=True) for case in cases]
     further = _labelled_held_out(files, test, cases)
     scored = {case.image_files for case in further}
     test_cases = tuple(case for entry in test if (case := _case(files, entry)).image_files not in scored)

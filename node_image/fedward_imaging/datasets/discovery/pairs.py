@@ -23,6 +23,7 @@ from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tabl
 from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.path_patterns import LABEL
 from fedward_imaging.datasets.refusals import ExplainedError, OfferedDescription, UndescribedError
+from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import SEGMENTS, ending_of
 from fedward_imaging.samples import evenly
 from fedward_protocol.datasets.labels import label_name
@@ -51,19 +52,46 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
     if description.scan_paths and not description.mask_paths:
         raise invalid('has a "scanPath" without a "maskPath"', "add one to segment, or name a target to classify")
     found = declared_cases(description, files) if description.lists_cases else _proposed(root, description, files)
+    if found is None and description.missing_is_empty:
+        found = _scans_of_one_folder(root, description, files)
     if found is None:
         return None
-    if not any(case.label or case.masks for case in found.cases):
-        if found.tables:
-            raise invalid('has a "caseTable" that names no mask of the folder', "give their paths from the table")
-        raise nothing_fits("maskPath", description, files)
-    if description.scan_paths:
-        found = without_other_masks(root, found)
-    found = without_unlabelled_splits(found)
+    if any(case.label or case.masks for case in found.cases):
+        if description.scan_paths:
+            found = without_other_masks(root, found)
+        found = without_unlabelled_splits(found)
+    else:
+        _check_healthy_cohort(found, description, files)
     cases = tuple(_with_missing_mask(replace(case, classes={}), description) for case in found.cases)
     folder = replace(found.as_folder(PAIRS_FORMAT, root), cases=cases, labels=_labels(description))
     are_named = any(case.masks or (case.label and ending_of(case.label.path.name) in SEGMENTS) for case in cases)
     return with_named_labels(folder, description) if found.source and are_named and not folder.labels else folder
+
+
+def _scans_of_one_folder(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
+    """Return a case for each image of a dataset without masks; None if some of its files may be annotations."""
+    images = image_files(files)
+    folders = {path.parent for path in images}
+    if len(folders) != 1 or any(is_named_mask(root, path) for path in images) or describe_annotations(files):
+        return None
+    if not images[0].is_relative_to(description.folder):
+        return None
+    scans = relative_path(description.folder, images[0].with_name("{case}.*"))
+    paths = {"scanPath": scans, "maskPath": "masks/{case}.*"}
+    found = described_cases(parse_description(description.folder, {**description.document, **paths}), files)
+    return replace(found, source="")
+
+
+def _check_healthy_cohort(found: CaseList, description: Description, files: Sequence[Path]) -> None:
+    """Refuse cases of which none has a mask, unless that is declared and no other file could be a mask."""
+    scans = {path for case in found.cases for path in case.files}
+    may_have_masks = not scans.issuperset(image_files(files)) or bool(describe_annotations(files))
+    if may_have_masks or not description.missing_is_empty:
+        if found.tables:
+            raise invalid('has a "caseTable" that names no mask of the folder', "give their paths from the table")
+        raise nothing_fits("maskPath", description, files)
+    if not _labels(description):
+        raise invalid('has no "labels", and there is no mask', 'give those of the other sites, as in {"tumour": 1}')
 
 
 def declared_cases(description: Description, files: Sequence[Path]) -> CaseList:
@@ -92,6 +120,8 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
     if has_masks:
         advice = "give each mask the file name of its scan, or "
     else:
+        if not description.missing_is_empty:
+            advice += '. If nobody has a finding, set "missingMasks": "empty" in dataset.json'
         advice += ". To classify, give the table's column of classes with --target. If the masks are in this folder, "
     return UndescribedError(cause, Suggestions(description, files).for_unpaired, advice, has_masks=has_masks)
 
