@@ -41,7 +41,9 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
         may_withhold = site.may_withhold and not (is_too_small or has_changed)
         if site.metrics or site.name in summaries or (may_withhold and site.name in asked):
             own = summaries.get(site.name, Summaries())
-            found["validation"][site.name] = SiteEvaluation(site.metrics, own, site.validation_cases > 0, may_withhold)
+            found["validation"][site.name] = SiteEvaluation(
+                site.metrics, own, site.validation_cases > 0, may_withhold, cases=site.validation_cases
+            )
         test = history.tests.get((site.name, model.digest))
         if test is not None:
             split: Split = "external" if site.is_external else "test"

@@ -13,6 +13,7 @@ from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes, 
 from fedward_cli.records.files import LARGEST
 from fedward_cli.records.metrics import OF_SITES, split_name
 from fedward_cli.records.overall_figures import has_overall_figure, has_overall_gain
+from fedward_cli.records.presence_scores import presence_scores
 from fedward_cli.records.result import Classification
 from fedward_cli.records.scores import (
     CALIBRATION_INTERCEPT,
@@ -64,7 +65,8 @@ class CombinedEvaluation:
         found = self._scores("", list(self._sites.values()))
         for name, site in self._sites.items():
             found += self._scores(name, [site])
-        return [*with_derived(found, self._decision_rule), *self._calibration_scores()]
+        by_presence = presence_scores(self._split, self._sites, self._regions)
+        return [*with_derived(found, self._decision_rule), *self._calibration_scores(), *by_presence]
 
     def heterogeneity(self) -> list[Heterogeneity]:
         """Return how much each class's AUC, and each mean, differs between the sites."""

@@ -6,9 +6,7 @@ from pydantic import Field
 
 from fedward_cli.records.files import Count, Duration, Record, Value
 from fedward_cli.records.scores import OverlapState, Split
-
-FALSE_ALARMS = "false_alarms"
-"""The metric for the share of patients in whom a model marks a region that their label lacks."""
+from fedward_protocol.scores.presence import FALSE_ALARMS as FALSE_ALARMS
 
 
 class ComparedScore(Record):

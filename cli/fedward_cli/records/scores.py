@@ -7,6 +7,7 @@ from typing import ClassVar, Literal
 
 from fedward_cli.records.files import Amount, Count, Record, Value
 from fedward_protocol.scores.clinical import CLINICAL
+from fedward_protocol.scores.presence import BY_PRESENCE
 
 Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")
@@ -67,7 +68,7 @@ class Score(Record):
 
 def with_clinical_scores_last(scores: Iterable[Score]) -> tuple[Score, ...]:
     """Order a segmentation's scores. Programs read them by position, so the rows of a later release come last."""
-    return tuple(sorted(scores, key=lambda score: score.metric in CLINICAL))
+    return tuple(sorted(scores, key=lambda score: (score.metric in BY_PRESENCE, score.metric in CLINICAL)))
 
 
 class ScoreOfCases(Score):

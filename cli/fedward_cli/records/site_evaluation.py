@@ -14,12 +14,14 @@ class SiteEvaluation:
 
     `states_cases` is whether the site reported its number of cases. If it did not, a count of 1 may be a placeholder.
     `may_withhold` is whether `minCases` can be the reason for a missing score.
+    `cases` is the number of all evaluated cases, if the site has stated it apart from its scores, and otherwise 0.
     """
 
     metrics: Metrics
     summaries: Summaries = field(default_factory=Summaries)
     states_cases: bool = False
     may_withhold: bool = False
+    cases: int = 0
 
     def has_mean(self, name: str) -> bool:
         """Return whether the site released this metric for at least one case."""

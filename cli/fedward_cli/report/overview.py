@@ -29,7 +29,7 @@ def by_hospital(split: SplitScores) -> Table:
         score = split.compared(site, *split.main)
         difference = wording.figure(gains.get(site))
         rows.append([site, wording.size(score) if score else UNKNOWN, _value(score), difference])
-    title = split.compared_name(*split.main) if split.shared_classes else wording.title(split.main[0])
+    title = split.compared_name(*split.main) if split.shared_classes else split.title(split.main[0])
     return Table(["site", "scored on", title, "vs. alone"], rows).without_empty_columns()
 
 

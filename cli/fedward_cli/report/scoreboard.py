@@ -11,15 +11,16 @@ from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, confusions
 from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes
 from fedward_cli.records.metrics import OF_SITES, split_name
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, ScoreOfCases, ScoreOfPatients
-from fedward_cli.report import wording
+from fedward_cli.report import presence, wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
-from fedward_protocol.scores.clinical import CLINICAL
+from fedward_protocol.scores.clinical import CLINICAL, FALSE_LESIONS
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
+from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_ALARMS
 from fedward_protocol.scores.region_metrics import auxiliary_among
 
 ALL_SITES = "all sites"
@@ -35,6 +36,7 @@ class SplitScores:
         term: The split's name for a reader, such as "held-out test".
         metrics: The metrics' names as sites report them, the most relevant first.
         clinical: The clinical scores of a built-in segmentation, which are the last of `metrics`.
+        by_presence: Its scores of the cases with and without a structure, which follow the first of `metrics`.
         main: The (metric, label) that the report leads with, or the most relevant metric if this split lacks that one.
         matrices: A classifier's confusion matrices, by site and label.
     """
@@ -52,14 +54,46 @@ class SplitScores:
         chosen = split_name(result.main_metric, result.regions)
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
         shown = reported.difference(auxiliary_among(reported) if result.regions else _CALIBRATION if result.roc else ())
+        if result.regions and split != "validation" and self.is_healthy(""):
+            # Every other score would only restate the false positives, as a Dice of 0 or as the largest distance.
+            shown &= {FALSE_ALARMS, FALSE_LESIONS}
+            chosen = (FALSE_ALARMS, "")
         self.clinical = [metric for metric in CLINICAL if result.regions and metric in shown]
-        self.metrics = by_relevance((shown or reported).difference(self.clinical), chosen[0]) + self.clinical
+        self.by_presence = [metric for metric in BY_PRESENCE if result.regions and metric in shown]
+        others = by_relevance((shown or reported).difference(self.clinical, self.by_presence), chosen[0])
+        self.metrics = [*others[:1], *self.by_presence, *others[1:], *self.clinical]
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
 
     def get(self, site: str, metric: str, label: str = "") -> Score | None:
         """Return a site's score, or the score of all sites together if `site` is empty; None if there is none."""
         return self._scores.get((site, metric, label)) or self._scores.get((site, name_of_mean(metric), label))
+
+    def is_healthy(self, site: str, label: str = "") -> bool:
+        """Return whether no case of a site, or of all sites, has a segmentation's region, or any of its regions."""
+        if self.get(site, FALSE_ALARMS, label) is None:
+            return False
+        if any(self.get(each, DICE_PRESENT, label) for each in ([site] if site else self.sites)):
+            return False
+        dice = self.get(site, "dice", label)
+        return dice is None or dice.value == 0
+
+    def basis(self, score: Score) -> str:
+        """Return a phrase on whom a score covers, and how it was combined over the sites."""
+        return presence.basis(score, self._result) if score.metric in self.by_presence else wording.basis(score)
+
+    @property
+    def may_withhold(self) -> bool:
+        """Whether `minCases` can be why one of the split's sites lacks a score."""
+        return any(site.may_withhold for site in self._result.sites if site.name in self.sites)
+
+    @property
+    def presence_note(self) -> str:
+        """A sentence that explains the main Dice if false positives have lowered it."""
+        alarms = self.get("", FALSE_ALARMS, self.main[1])
+        return (
+            presence.MIXED_DICE if self._result.regions and self.main[0] == "dice" and alarms and alarms.value else ""
+        )
 
     @property
     def overall(self) -> list[Score]:
@@ -145,9 +179,13 @@ class SplitScores:
         direction = self._result.direction_of(metric)
         return min(scores, key=lambda score: direction * score.value) if direction and len(scores) > 1 else None
 
+    def title(self, metric: str) -> str:
+        """Return a metric's name for people."""
+        return presence.TITLES[metric] if metric in self.by_presence else title(metric)
+
     def name(self, metric: str, label: str = "") -> str:
         """Return a metric's name for people, with its unit."""
-        name = f"{title(metric)} of {self.label_name(label)}" if label else title(metric)
+        name = f"{self.title(metric)} of {self.label_name(label)}" if label else self.title(metric)
         return name + wording.in_unit(metric, self._result)
 
     def overview(self) -> Table:
@@ -166,13 +204,14 @@ class SplitScores:
         return bool(self.matrices) and any(score.averages_within_patients for score in scores if score)
 
     def _overview(self, heading: str, scores: list[Score]) -> Table:
-        rows = [[self.name(score.metric), figure(score), wording.basis(score)] for score in scores]
+        rows = [[self.name(score.metric), figure(score), self.basis(score)] for score in scores]
         has_intervals = any(score.low is not None for score in scores)
         return Table([heading, "value (95% CI)" if has_intervals else "value", "basis"], rows)
 
     def by_site(self) -> Table:
         """Return a table with a row for each site, and a column for each of the most relevant metrics."""
         of_sites = [metric for metric in self.metrics if any(self.get(site, metric) for site in self.sites)]
+        of_sites = [metric for metric in of_sites if metric not in self.by_presence]
         of_sites = [metric for metric in of_sites if self.is_apart(metric) == self.is_apart(self.main[0])]
         columns = list(dict.fromkeys([self.main, *((metric, "") for metric in of_sites)]))[:_MAX_COLUMNS]
         rows = []
@@ -191,7 +230,7 @@ class SplitScores:
         """
         in_other_tables = (*without, *_CALIBRATION, *PREDICTIVE_VALUES, *(POOLED + name for name in PREDICTIVE_VALUES))
         of_labels = {metric for _, metric, label in self._scores if label}
-        metrics = by_relevance(of_labels.difference(in_other_tables, self.clinical))
+        metrics = by_relevance(of_labels.difference(in_other_tables, self.clinical, self.by_presence))
         first = metrics[0] if metrics else "dice"
         is_classifier = "sensitivity" in metrics
         header = ["class", "positives"] if is_classifier else ["label", "scored on"]
@@ -211,6 +250,19 @@ class SplitScores:
                 row += [_value(self.get(site, first, label)) for site in sites]
             rows.append(row)
         return Table(header, rows)
+
+    def presence_table(self) -> Table:
+        """Return the scores of the cases with and without a structure, for each site and label if there are several."""
+        keys = [(site, site, "") for site in self.sites if len(self.sites) > 1]
+        keys += [(self.label_name(label), "", label) for label in self.labels if len(self._result.regions) > 1]
+        rows = []
+        for name, site, label in keys:
+            scores = [self.get(site, metric, label) for metric in self.by_presence]
+            if any(scores):
+                cells = [f"{figure(score)}, {wording.size(score)}" if score else UNKNOWN for score in scores]
+                rows.append([name, *cells])
+        heading = "site" if len(self._result.regions) == 1 else "site or label"
+        return Table([heading, *map(self.name, self.by_presence)], rows)
 
     def clinical_by_site(self) -> Table:
         """Return the clinical scores with a row for each site. A single site gets none, as the overview has them."""

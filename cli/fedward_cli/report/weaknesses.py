@@ -13,7 +13,9 @@ from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number, plural
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.networks.table import network_named
+from fedward_protocol.scores.clinical import SENSITIVITY
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
+from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS
 from fedward_protocol.scores.region_metrics import MOST_VOLUME_RATIO, TOO_LARGE, TOO_MANY_PIECES
 
 _LEARNT = 0.2
@@ -22,6 +24,8 @@ _WEAK_AUC = 0.8
 """The validation AUC below which another network is suggested."""
 _NOTABLE_SHARE = 0.25
 """The share of the scored structures that must be predicted too large, or in too many pieces, to cause a finding."""
+_MANY_ALARMS = 0.2
+"""The false-positive rate from which a segmentation gets a finding."""
 _COMPARE_DATA = (
     "Read the notes on these cases in the site's cases.csv, "
     "and compare their ground truth with that of the training data (fedward data check)."
@@ -54,8 +58,33 @@ def model_findings(
         if check is _too_large and remedy == tuning and _CROP_SHARE not in unused:
             remedy += f" A lower {_CROP_SHARE} can also help."
         yield Finding(code=code, message=_joined(*found.values()), remedy=remedy)
+    if result.regions:
+        yield from _false_positives(board, result)
     if not _known_cause(result, filters):
         yield from _weak_features(board, result)
+
+
+def _false_positives(board: list[SplitScores], result: Result) -> Iterator[Finding]:
+    """Yield a finding if many cases are marked with a region that they lack. A finer grid would not help there."""
+    found = {split.split: sentence for split in board if (sentence := _marked(split))}
+    if not found:
+        return
+    remedy = (
+        "Check whether the ground truth has overlooked these findings. If not, count a scan as positive only from a "
+        "smallest volume, which you choose from the volumes.csv of fedward predict on patients outside the test."
+    )
+    if result.rounds_planned:
+        remedy += " More healthy scans in the training, or more rounds, can also help."
+    yield Finding(code="FalsePositivesFrequent", message=" ".join(found.values()), remedy=remedy)
+
+
+def _marked(split: SplitScores) -> str:
+    parts = []
+    for label in split.labels or [""]:
+        score = max(_overall_or_by_site(split, FALSE_ALARMS, label), key=lambda each: each.value, default=None)
+        if score and score.value >= _MANY_ALARMS and (score.cases or 0) >= FEWEST_PATIENTS:
+            parts.append(f"{split.label_name(label) or 'a structure'} in {100 * score.value:.0f} %{_at_site(score)}")
+    return f"The model marks {show_names(parts)} of the {split.term} cases that lack it." if parts else ""
 
 
 def _joined(first: str, *others: str) -> str:
@@ -120,18 +149,59 @@ def _at_site(score: Score) -> str:
 
 
 def _unlearnt(split: SplitScores) -> str:
-    scores = {
-        label: min(_overall_or_by_site(split, "dice", label), key=lambda each: each.value, default=None)
-        for label in split.labels or [""]
-    }
-    poor = [
-        f"{split.label_name(label) or 'the structures'} (Dice {number(score.value, score)}{_at_site(score)})"
-        for label, score in scores.items()
-        if score and score.value < _LEARNT
-    ]
+    poor = _poor_regions(split, are_misses=True)
+    return f"The model largely fails to detect {poor} in the {split.term} cases." if poor else ""
+
+
+def _low_dice(split: SplitScores) -> str:
+    poor = _poor_regions(split, are_misses=False)
     if not poor:
         return ""
-    return f"The model largely fails to detect {show_names(poor)} in the {split.term} cases."
+    return (
+        f"The model scores poorly on {poor} in the {split.term} cases. The released scores do not show how much of "
+        "that is due to misses, and how much to false positives in cases without the structure."
+    )
+
+
+def _poor_regions(split: SplitScores, *, are_misses: bool) -> str:
+    """Name the regions with a low Dice: either those where misses are the known cause, or the others."""
+    poor = []
+    for label in split.labels or [""]:
+        low = [score for score in _dice_scores(split, label) if score.value < _LEARNT]
+        of_kind = [score for score in low if _is_due_to_misses(split, score) == are_misses]
+        if score := min(of_kind, key=lambda each: each.value, default=None):
+            name = split.label_name(label) or "the structures"
+            where = " where present" if score.metric == DICE_PRESENT else ""
+            poor.append(f"{name} (Dice {number(score.value, score)}{where}{_at_site(score)})")
+    return show_names(poor) if poor else ""
+
+
+def _dice_scores(split: SplitScores, label: str) -> list[Score]:
+    """Return a region's Dice of all sites, or else of each one. Where it is known, it is that of the positive cases."""
+    has_overall = split.get("", DICE_PRESENT, label) or split.get("", "dice", label)
+    is_known_in_part = not split.get("", DICE_PRESENT, label) and any(
+        split.get(site, DICE_PRESENT, label) for site in split.sites
+    )
+    scores = []
+    for site in [""] if has_overall and not is_known_in_part else split.sites:
+        score = split.get(site, DICE_PRESENT, label) or split.get(site, "dice", label)
+        if score and _has_enough_patients(score) and not split.is_healthy(site, label):
+            scores.append(score)
+    return scores
+
+
+def _is_due_to_misses(split: SplitScores, dice: Score) -> bool:
+    """Return False if false positives in cases without the region may be what makes a Dice low."""
+    if dice.metric == DICE_PRESENT:
+        return True
+    sensitivity = split.get(dice.site, SENSITIVITY, dice.label)
+    if sensitivity and sensitivity.value < _LEARNT:
+        return True
+    # These two cover just the cases that have a region.
+    positives = sensitivity or (split.get(dice.site, TOO_LARGE) if len(split.labels) <= 1 else None)
+    if positives and positives.cases and dice.cases:
+        return positives.cases >= dice.cases
+    return not (dice.has_noise or split.may_withhold)
 
 
 def _unlearnt_classes(split: SplitScores) -> str:
@@ -176,6 +246,12 @@ _CHECKS = (
         "Check the structure's size and number of cases with fedward data check. If it is small, set a finer "
         "training.spacing, or a larger training.pictureSize for 2D images. Otherwise add rounds, "
         "or train with --effort full.",
+    ),
+    (
+        "DiceLow",
+        _low_dice,
+        "Ask the sites to look at their cases.csv. Misses need a finer training.spacing or more rounds, and false "
+        "positives need more healthy scans in the training.",
     ),
     (
         "PredictionsTooLarge",

@@ -128,14 +128,7 @@ def _noisy_scores(account: Account) -> Iterator[Leaving]:
 
 def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
     plan, allowance = account.plan, account.allowance
-    parts = {}
-    if allowance.most_metrics:
-        parts["metrics"] = f"up to {allowance.most_metrics} means"
-    if allowance.most_metrics and allowance.has_moments:
-        parts["moments"] = "sums for confidence intervals"
-    # Segmentation sends none, but the gateway would let them pass.
-    if allowance.most_classes:
-        parts["histograms"] = "for a classifier, histograms and counts of correct predictions"
+    parts = _parts_of_scores(account)
     content = "; ".join(parts.values())
     if _has_mistakes(account, is_test=False):
         content += f"; {_MISTAKES}"
@@ -162,6 +155,22 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
             yield Leaving(
                 ("How much better the model is than one trained on your data alone"), "once", groups, ("gains",), 1
             )
+
+
+def _parts_of_scores(account: Account) -> dict[str, str]:
+    """Return what leaves with each exact evaluation, by its field in the audit log."""
+    plan, allowance = account.plan, account.allowance
+    parts = {}
+    if allowance.most_metrics:
+        parts["metrics"] = f"up to {allowance.most_metrics} means"
+    if allowance.most_metrics and allowance.has_moments:
+        parts["moments"] = "sums for confidence intervals"
+    if allowance.presence_sums(plan):
+        parts["presence"] = "the same sums for patients with and without a structure"
+    # Segmentation sends none, but the gateway would let them pass.
+    if allowance.most_classes:
+        parts["histograms"] = "for a classifier, histograms and counts of correct predictions"
+    return parts
 
 
 def _only_in_test(account: Account) -> Iterator[str]:

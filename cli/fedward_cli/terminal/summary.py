@@ -120,6 +120,7 @@ def _scores(result: Result, folder: Path) -> Iterator[str | Table]:
             yield f"{site.name}: {', '.join(means) or 'no metrics'}"
     for split in shown:
         yield from _sites(split, result)
+        yield from _by_presence(split)
     if baselines := read_baselines(folder):
         yield from summary_lines(baseline_tables(baselines.shown, result))
         yield from (f"warning: {each}" for each in baselines.warnings)
@@ -134,7 +135,7 @@ def _shown_splits(result: Result) -> list[SplitScores]:
 def _headline(split: SplitScores, score: Score, result: Result) -> str:
     name = f"{split.term.capitalize()} {split.name(score.metric, score.label)}"
     synthetic = ", on synthetic scans" if result.synthetic else ""
-    return f"{name} {wording.figure(score, names_interval=True)}, {wording.basis(score)}{synthetic}"
+    return f"{name} {wording.figure(score, names_interval=True)}, {split.basis(score)}{synthetic}"
 
 
 def _checkpoint(result: Result) -> Iterator[str]:
@@ -167,6 +168,13 @@ def _sites(split: SplitScores, result: Result) -> Iterator[str | Table]:
     yield from _first_rows(table, _MAX_SITES)
 
 
+def _by_presence(split: SplitScores) -> Iterator[str | Table]:
+    """Yield the scores of the cases with and without a structure, unless the table of the sites has them already."""
+    if split.main[0] not in split.by_presence and (table := split.presence_table()):
+        yield ""
+        yield from _first_rows(table, _MAX_LABELS)
+
+
 def _by_site(split: SplitScores, result: Result) -> Table:
     """Return each site's main score, beside that of the model which it trained alone."""
     if not (result.is_built_in or split.gains()):  # any metric of a program may be the one that matters
@@ -194,7 +202,7 @@ def _further_scores(split: SplitScores, result: Result) -> list[Score]:
     others = [score for score in split.overall if score != split.headline]
     if result.regions and split.headline:
         # Distances such as HD95 need the report's explanations.
-        others = [score for score in others if score.metric in split.clinical]
+        others = [score for score in others if score.metric in (*split.by_presence, *split.clinical)]
     if result.decision_rule and split.headline:
         others = [score for score in others if score.metric not in _DETAILS_OF_CLASSIFIERS]
     if result.decision_rule and BALANCED_ACCURACY in split.metrics:
@@ -207,7 +215,7 @@ def _further_scores(split: SplitScores, result: Result) -> list[Score]:
 
 
 def _metrics(split: SplitScores, scores: Sequence[Score]) -> Iterator[str | Table]:
-    rows = [[split.name(score.metric), wording.figure(score), wording.basis(score)] for score in scores]
+    rows = [[split.name(score.metric), wording.figure(score), split.basis(score)] for score in scores]
     yield from _first_rows(Table(["", "", ""], rows), _MAX_METRICS)
 
 
@@ -221,6 +229,8 @@ def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
         yield f"{split.term.capitalize()} scores"
     if split.split != "test":
         yield f"  {wording.sentence(split.meaning)}"
+    if split.presence_note:
+        yield f"  {split.presence_note}"
     if split.selection:
         yield f"  {split.selection}"
     if labels := _by_label(split, result):

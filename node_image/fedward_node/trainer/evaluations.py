@@ -28,6 +28,7 @@ from fedward_protocol.scores.clinical import FALSE_LESIONS, LESION_DEFINITION
 from fedward_protocol.scores.estimates.means import Moments, difference_of_means, summarise
 from fedward_protocol.scores.estimates.mistakes import with_mistakes
 from fedward_protocol.scores.estimates.roc import auc_difference
+from fedward_protocol.scores.presence import summarise_by_presence
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -85,7 +86,8 @@ class Evaluations:
                 )
                 targets = self._plan.data.targets
                 histograms = with_mistakes(scores.histograms(), scores.predictions(), scores.patients, targets)
-                evaluation.summaries.CopyFrom(Summaries(moments, histograms).message())
+                presence = summarise_by_presence(scores.values, scores.drawn or {}, scores.patients)
+                evaluation.summaries.CopyFrom(Summaries(moments, histograms, presence=presence).message())
                 evaluation.summaries.MergeFrom(pb.Summaries(group_sizes=group_sizes(scores)))
                 if scores.drawn and FALSE_LESIONS in scores.values:
                     evaluation.summaries.lesion_definition = LESION_DEFINITION

@@ -25,9 +25,11 @@ from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
 from fedward_protocol.scores.estimates.rounding import RoundedSum
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
+from fedward_protocol.scores.presence import BY_PRESENCE
 from fedward_protocol.wire import federation_pb2 as pb
 
 _MAX_ROUNDED = len(CLINICAL) * (MOST_REGIONS + 1)
+_MAX_PRESENCE = len(BY_PRESENCE) * (MOST_REGIONS + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +46,7 @@ class Summaries:
         unsuitable_scans: by cause, the number of patients in an external test whose scans may not suit the model.
         rounded: the clinical scores whose exact sums would describe a few patients. They have no mean or moments.
         lesion_definition: the definition of a lesion that the lesion-wise scores use; 0 for that of version 0.9.
+        presence: a segmentation's sums for the cases that have a region, and for those that lack it.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
@@ -55,6 +58,7 @@ class Summaries:
     unsuitable_scans: Mapping[str, int] = field(default_factory=dict)
     rounded: Mapping[str, RoundedSum] = field(default_factory=dict)
     lesion_definition: int = 0
+    presence: Mapping[str, Moments] = field(default_factory=dict)
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -71,6 +75,7 @@ class Summaries:
             },
             rounded={name: _rounded(each) for name, each in sorted(message.rounded.items())},
             lesion_definition=message.lesion_definition,
+            presence={name: _moments(each) for name, each in sorted(message.presence.items())},
         )
 
     def message(self) -> pb.Summaries:
@@ -86,6 +91,7 @@ class Summaries:
             unsuitable_scans=self.unsuitable_scans,
             rounded={name: pb.RoundedSum(**asdict(each)) for name, each in self.rounded.items()},
             lesion_definition=self.lesion_definition,
+            presence={name: pb.Moments(**asdict(each)) for name, each in self.presence.items()},
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:
@@ -108,17 +114,22 @@ class Summaries:
             raise RefusedError(Reason.BAD_METRICS, "noisy sums of too many metrics, or of one with an invalid name")
         if len(self.subgroups) > MOST_SUBGROUP_COLUMNS * MOST_SUBGROUPS * MOST_CLASSES:
             raise RefusedError(Reason.BAD_METRICS, "more subgroups than a plan can have")
+        self._check_presence()
         try:
             self.noisy.check()
             self._check_rounded()
             for subgroup in self.subgroups:
                 subgroup.check()
-            for moments in (*self.moments.values(), *self.gains.values()):
+            for moments in (*self.moments.values(), *self.gains.values(), *self.presence.values()):
                 moments.check()
             for histogram in self.histograms.values():
                 histogram.check()
         except ValueError as error:
             raise RefusedError(Reason.BAD_METRICS, str(error)) from error
+
+    def _check_presence(self) -> None:
+        if len(self.presence) > _MAX_PRESENCE or not all(map(is_metric_name, self.presence)):
+            raise RefusedError(Reason.BAD_METRICS, "sums of too many regions, or of one with an invalid name")
 
     def _check_rounded(self) -> None:
         if len(self.rounded) > _MAX_ROUNDED or not all(map(is_metric_name, self.rounded)):

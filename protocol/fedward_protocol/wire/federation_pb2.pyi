@@ -262,6 +262,27 @@ class Summaries(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class PresenceEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Moments: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Moments | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     MOMENTS_FIELD_NUMBER: _builtins.int
     HISTOGRAMS_FIELD_NUMBER: _builtins.int
     GAINS_FIELD_NUMBER: _builtins.int
@@ -274,6 +295,7 @@ class Summaries(_message.Message):
     UNSUITABLE_SCANS_FIELD_NUMBER: _builtins.int
     ROUNDED_FIELD_NUMBER: _builtins.int
     LESION_DEFINITION_FIELD_NUMBER: _builtins.int
+    PRESENCE_FIELD_NUMBER: _builtins.int
     lesion_definition: _builtins.int
     """of the lesion-wise scores; see fedward_protocol.scores.clinical"""
     @_builtins.property
@@ -322,6 +344,10 @@ class Summaries(_message.Message):
     def rounded(self) -> _containers.MessageMap[_builtins.str, Global___RoundedSum]:
         """by metric; the gateway computes them, and sends no mean or moments of these"""
 
+    @_builtins.property
+    def presence(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
+        """A segmentation's cases with and without a region (fedward_protocol.scores.presence); never sent with minCases."""
+
     def __init__(
         self,
         *,
@@ -337,10 +363,11 @@ class Summaries(_message.Message):
         unsuitable_scans: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         rounded: _abc.Mapping[_builtins.str, Global___RoundedSum] | None = ...,
         lesion_definition: _builtins.int = ...,
+        presence: _abc.Mapping[_builtins.str, Global___Moments] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "presence", b"presence", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

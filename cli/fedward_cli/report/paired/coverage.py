@@ -1,7 +1,7 @@
 """Decide which cases and regions a compared score covers. They are the same for all runs, and follow from the labels.
 
-A run's own Dice leaves out a region that is neither drawn nor predicted, and is 0 for one that is only predicted. Two
-models thus have scores of different patients. A comparison scores the drawn regions, and counts false positives apart.
+The own Dice of two models covers different patients, because a false positive adds a Dice of 0. A comparison therefore
+scores the drawn regions, and counts false positives apart, by the rule of `fedward_protocol.scores.presence`.
 
 Runs before version 0.8, and researchers' programs, have no record of the drawn regions. A region is then known to be
 absent if one run has no Dice for it.
@@ -12,19 +12,25 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping, Sequence
-from statistics import fmean
 
 from fedward_cli.records import Result
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase
 from fedward_protocol.scores.known_metrics import is_quality, split_name
+from fedward_protocol.scores.presence import (
+    ALL_REGIONS,
+    Labels,
+    false_alarm,
+    has_single_regions,
+    labels_in_scope,
+    mean_where_present,
+    name_of,
+)
 from fedward_protocol.scores.region_metrics import MEASURES, TOO_LARGE
 
 ByRun = dict[CaseKey, list[float]]
 """Each run's value for each covered case."""
 
 _OVERLAP = re.compile("dice|dsc|iou|jaccard", re.IGNORECASE)
-_WHOLE = ""
-"""Stands for all regions together, in a case that has no scores of single regions."""
 
 
 class Coverage:
@@ -74,24 +80,23 @@ class Coverage:
 
     def _add_regions(self, key: CaseKey, runs: Sequence[ScoredCase]) -> None:
         labels = self._recorded_labels(runs) or self._inferred_labels(runs)
-        if drawn := [region for region, is_drawn in labels.items() if is_drawn]:
-            self._add(key, [self._mean_over(drawn, case) for case in runs])
-        if absent := [region for region, is_drawn in labels.items() if not is_drawn]:
-            self.false_alarms[key] = [float(any(self._dice(case, each) == 0 for each in absent)) for case in runs]
+        if any(labels.values()):
+            self._add(key, [self._mean_over(labels, case) for case in runs])
+        if not all(labels.values()):
+            self.false_alarms[key] = [false_alarm(self._overlap, labels, case.values) for case in runs]
 
-    def _recorded_labels(self, runs: Sequence[ScoredCase]) -> dict[str, bool]:
+    def _recorded_labels(self, runs: Sequence[ScoredCase]) -> Labels:
         """Return whether a case's label has each region that its site draws; nothing if no run has recorded that."""
         labels = next((case.drawn for case in runs if case.drawn), {})
-        if labels and not all(map(self._has_single_regions, runs)):
-            return {_WHOLE: any(labels.values())}
-        return {region: is_drawn for region, is_drawn in labels.items() if self._label in ("", region)}
+        is_by_region = all(has_single_regions(case.values, self._regions) for case in runs)
+        return labels_in_scope(labels, self._label, is_by_region=is_by_region)
 
     def _inferred_labels(self, runs: Sequence[ScoredCase]) -> dict[str, bool]:
         if any(case.drawn for case in runs):
             return {}
         # A site has no column for a region that it does not draw.
-        regions = [each for each in self._regions if any(_name("dice", each) in case.values for case in runs)]
-        regions = [self._label] if self._label else regions or [_WHOLE]
+        regions = [each for each in self._regions if any(name_of("dice", each) in case.values for case in runs)]
+        regions = [self._label] if self._label else regions or [ALL_REGIONS]
         # The built-in task compares the sizes of prediction and label wherever something is drawn.
         if self._has_sizes and math.isnan(_value(runs[0], TOO_LARGE)):
             return dict.fromkeys(regions, False)
@@ -100,23 +105,14 @@ class Coverage:
             self.unclear += any(set(own) == {0} for own in scores.values())
         return {region: set(own) == {0} or any(each > 0 for each in own) for region, own in scores.items()}
 
-    def _has_single_regions(self, case: ScoredCase) -> bool:
-        """Return False if `evaluation.maxMetrics` has left room only for the mean over the regions."""
-        has_score = not math.isnan(self._dice(case, _WHOLE))
-        return not has_score or any(_name("dice", region) in case.values for region in self._regions)
-
-    def _mean_over(self, regions: Sequence[str], case: ScoredCase) -> float:
-        names = [_name(self._measure, region) for region in regions]
+    def _mean_over(self, labels: Labels, case: ScoredCase) -> float:
+        names = [name_of(self._measure, region) for region, is_drawn in labels.items() if is_drawn]
         if not any(name in case.values for name in names):
             return _value(case, self._metric)
-        return fmean(_value(case, name) for name in names)
+        return mean_where_present(self._measure, labels, case.values)
 
     def _dice(self, case: ScoredCase, region: str) -> float:
-        return _value(case, _name(self._overlap, region))
-
-
-def _name(measure: str, region: str) -> str:
-    return f"{measure}_{region}" if region else measure
+        return _value(case, name_of(self._overlap, region))
 
 
 def _value(case: ScoredCase, metric: str) -> float:

@@ -18,6 +18,7 @@ from fedward_protocol.plan.deep_supervision import covering_heads
 from fedward_protocol.privacy import score_noise
 from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.scores.estimates.histograms import MOST_CLASSES
+from fedward_protocol.scores.presence import presence_names
 
 PROGRESS_PER_SECOND = 2.0
 PROGRESS_BURST = 40
@@ -47,7 +48,7 @@ def _audited(event: str, *facts: str) -> Audited:
     return Audited(event, facts)
 
 
-_SUMMARIES = ("moments", "lesion_definition", "gains", "histograms", "noisy", "label_check")
+_SUMMARIES = ("moments", "presence", "lesion_definition", "gains", "histograms", "noisy", "label_check")
 
 RULES: Mapping[str, Rule | Audited] = {
     "Hello.job": Rule.CHOSEN,
@@ -184,6 +185,17 @@ class Allowance:
         not leave beside subgroups either, whose counts of right decisions would divide them further.
         """
         return self.min_cases <= 1 or (is_test and not self.subgroups)
+
+    def presence_sums(self, plan: Plan) -> list[str]:
+        """Return the names of a segmentation's sums that may leave for the cases with and without a region.
+
+        With `minCases` there are none. Their counts would show the few patients whom other scores do not single out.
+        """
+        task = plan.model.built_in_task
+        if task is None or not task.has_regions or self.min_cases > 1 or self.noise or not self.has_moments:
+            return []
+        # No more of them leave than the policy allows means.
+        return presence_names(plan.data.region_names)[: self.most_metrics // 2 * 2]
 
     @property
     def has_unsuitable_scans(self) -> bool:

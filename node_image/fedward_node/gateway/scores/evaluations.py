@@ -99,6 +99,7 @@ def release(
         histograms=histograms if len(histograms) <= allowance.most_classes else {},
         gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
         label_check=label_check,
+        presence=_presence(given, replace(allowance, min_cases=min_cases), plan),
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
     means |= {
@@ -111,6 +112,10 @@ def release(
         decided = ClinicalRelease(received, names, padded, min_cases)
         _add_clinical_scores(received, leaving, given, decided, replace(allowance, min_cases=min_cases))
     _add_unsuitable_scans(leaving, given, allowance)
+
+
+def _presence(given: Summaries, allowance: Allowance, plan: Plan) -> dict[str, Moments]:
+    return {name: given.presence[name] for name in allowance.presence_sums(plan) if name in given.presence}
 
 
 def _add_unsuitable_scans(leaving: Report, given: Summaries, allowance: Allowance) -> None:
@@ -276,6 +281,7 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
     found = Summaries.read(leaving.summaries)
     facts: dict[str, JsonValue] = {
         "moments": {name: list(astuple(each)) for name, each in found.moments.items()},
+        "presence": {name: list(astuple(each)) for name, each in found.presence.items()},
         "rounded": {name: list(astuple(each)) for name, each in found.rounded.items()},
         "lesion_definition": found.lesion_definition,
         "gains": {name: list(astuple(each)) for name, each in found.gains.items()},

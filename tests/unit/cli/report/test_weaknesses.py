@@ -14,6 +14,7 @@ from fedward_cli.records.result import Segmentation
 from fedward_cli.report.page import write_report
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_imaging.segmentation.excess import Excess
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan import Model, Network, Training
 
 GOOD = {"dice": 0.8, "dice_liver": 0.9, "dice_cyst": 0.7, "too_large": 0.1, "too_many_pieces": 0.2}
@@ -181,3 +182,44 @@ def test_a_weakness_without_an_overall_figure_is_still_named(poor, tmp_path):
     of_one_site = tuple(each for each in scores("validation", poor) if each.site)
     for text in texts(tmp_path, GOOD, scores=of_one_site):
         assert "--effort full" in text
+
+
+def screening(folder, *rows, traits=()):
+    """Return the texts about an external test of one site. Each row is a metric, its value and its patients."""
+    scored = tuple(
+        Score(split="external", site=site, metric=metric, label=label, value=value, patients=count, cases=count)
+        for site in ("", runs.SITES[0])
+        for label in ("", "lesion")
+        for metric, value, count in rows
+    )
+    sites = runs.site_results(runs.SITES, 6, traits=traits)
+    changes = {"segmentation": Segmentation(regions=("lesion",)), "sites": sites, "has_derived_scores": True}
+    return texts(folder, {}, scores=scored, **changes)
+
+
+def test_false_positives_are_counted_and_are_not_called_misses(tmp_path):
+    rows = ("dice", 0.164, 36), ("dice_present", 0.983, 6), ("false_alarms", 30 / 44, 44)
+    for text in screening(tmp_path, *rows):
+        assert "0.983" in text
+        assert "30 of 44 patients" in text
+        assert "smallest volume" in text
+        assert "fails to detect" not in text
+
+
+def test_misses_do_not_get_the_remedy_for_false_positives(tmp_path):
+    for text in screening(tmp_path, ("dice", 0.1, 7), ("dice_present", 0.117, 6), ("false_alarms", 1 / 44, 44)):
+        assert "fails to detect lesion (Dice 0.117" in text
+        assert "smallest volume" not in text
+
+
+def test_healthy_controls_have_nothing_to_miss(tmp_path):
+    summary, *pages = screening(tmp_path, ("dice", 0, 4), ("false_alarms", 0.1, 40))
+    assert "false-positive rate 0.100" in summary
+    for text in (summary, *pages):
+        assert "fails to detect" not in text
+
+
+def test_a_low_dice_whose_cause_is_withheld_is_not_blamed_on_misses(tmp_path):
+    for text in screening(tmp_path, ("dice", 0.164, 36), traits=(Trait.MAY_WITHHOLD_SCORES,)):
+        assert "do not show how much" in text
+        assert "fails to detect" not in text

@@ -247,6 +247,9 @@ async def through_tests(site):
     sent = trainers_evaluation(site, clinically_scored(false_lesions=[0, 0, 0, 1, 4]), test=True)
     yield await released(site, sent, min_cases=5)
 
+    new_job(site, classifies=False, regions={"tumour": ("tumour",)})
+    yield await released(site, trainers_evaluation(site, clinically_scored(false_lesions=[0, 1]), test=True))
+
     new_job(site)
     alone = site.plan.evaluation.model_copy(update={"train_alone": True})
     site.plan = site.plan.model_copy(update={"evaluation": alone})

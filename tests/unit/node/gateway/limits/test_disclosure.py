@@ -29,6 +29,7 @@ COVERED_AS_A_WHOLE = {
         "unsuitable_scans",
         "rounded",
         "lesion_definition",
+        "presence",
     },
     # This never leaves; see tests/attacks/test_false_alarms.py.
     "GroupSize": {"patients", "beyond_regions", "smallest_difference", "unscored_cases", "unscored_patients"},
@@ -105,6 +106,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "unsuitable_scans",
         "rounded",
         "lesion_definition",
+        "presence",
     }  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):
