@@ -7,13 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder
-from fedward_imaging.datasets.declared_files import read_own_description
-from fedward_imaging.datasets.description import DESCRIPTION, invalid, read_description
-from fedward_protocol.datasets.unopened import is_present
+from fedward_imaging.datasets.description import invalid, read_description
+from fedward_imaging.datasets.scan_descriptions import ScanDescriptions
 
 
 def with_common_grid(folder: Folder) -> Folder:
@@ -31,22 +30,19 @@ def with_common_grid(folder: Folder) -> Folder:
     return folder.with_source("grid", f"that of {channel}, onto which the other files are resampled")
 
 
-def scans_with_common_grid(scans: Sequence[Case]) -> list[Case]:
+def scans_with_common_grid(scans: Sequence[Case], descriptions: ScanDescriptions | None = None) -> list[Case]:
     """Record in each scan to predict the channel onto whose grid its other files are resampled.
 
-    That channel is "resampleTo" in the nearest dataset.json above the scan.
+    That channel is "resampleTo" in the scan's nearest dataset.json.
     """
-    channel_in = cache(declared_grid_channel)
+    channel_in = cache(partial(declared_grid_channel, descriptions=descriptions))
     return [
         replace(scan, grid_channel=channel_in(scan.image_files[0].parent)) if len(scan.image_files) > 1 else scan
         for scan in scans
     ]
 
 
-def declared_grid_channel(folder: Path) -> str:
-    """Return "resampleTo" of the nearest dataset.json in or above a folder of scans to predict, or ""."""
-    for each in (folder, *folder.parents):
-        if is_present(each / DESCRIPTION):
-            description = read_own_description(each / DESCRIPTION)
-            return description.grid_channel if description else ""
-    return ""
+def declared_grid_channel(folder: Path, descriptions: ScanDescriptions | None = None) -> str:
+    """Return "resampleTo" of the nearest dataset.json of a folder of scans to predict, or ""."""
+    nearest = next((descriptions or ScanDescriptions()).of(folder), None)
+    return nearest.grid_channel if nearest else ""

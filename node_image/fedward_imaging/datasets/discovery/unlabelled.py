@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
@@ -22,6 +22,7 @@ from fedward_imaging.datasets.discovery.pairing import without_masks
 from fedward_imaging.datasets.files import count_kinds, names_by_path, walk, without_unpacked
 from fedward_imaging.datasets.incomplete import allow_missing, images_among
 from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
+from fedward_imaging.datasets.scan_descriptions import CHANNEL_KEYS, ScanDescriptions, descriptions_in
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.voxels.scans import Images, read_images
 from fedward_imaging.datasets.words import folders_of, mentions
@@ -47,7 +48,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     """Group files into scans with distinct names.
 
     A scan is one file with all channels, or files named CASE_0000, CASE_CHANNEL or CASE/CHANNEL. Numbers and the
-    volumes of a file follow a dataset.json in their folder or the one above, else the order of `channels`. A folder
+    volumes of a file follow the dataset.json that `ScanDescriptions` finds, else the order of `channels`. A folder
     whose dataset.json has a "scanPath" is read by that.
 
     Args:
@@ -55,15 +56,19 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
         channels: the names of the model's input channels.
 
     Raises:
-        RefusedError: DATASET_EMPTY if an input is missing or has no image.
+        RefusedError: DATASET_EMPTY if an input is missing or has no image. MODALITY_MISSING if a dataset.json numbers
+            several channels, of which the model has none.
     """
-    described = {given: _described_scans(given.resolve(), channels) for given in inputs}
-    found = _scans(_image_files([given for given in inputs if not described[given]]), channels)
-    found += [scan for scans in described.values() for scan in scans]
+    described = {each.folder: each for given in inputs for each in _with_scan_paths(given)}
+    files = _undescribed_files(inputs, described.keys())
+    descriptions = ScanDescriptions(inputs, [*files, *(folder / DESCRIPTION for folder in described)])
+    found = _scans(files, channels, descriptions)
+    for description in described.values():
+        found += _described_scans(description, channels, descriptions)
     if len(inputs) == 1 and inputs[0].is_file():
         # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
         found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
-    return scans_with_common_grid(with_distinct_names(found))
+    return scans_with_common_grid(with_distinct_names(found), descriptions)
 
 
 def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
@@ -163,33 +168,74 @@ def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[s
     return ("image",)
 
 
-def _scans(files: Sequence[Path], channels: Sequence[str]) -> list[tuple[Path, Case]]:
+def _scans(
+    files: Sequence[Path], channels: Sequence[str], descriptions: ScanDescriptions | None = None
+) -> list[tuple[Path, Case]]:
     channels = list(map(plain_channel, channels))
     groups: dict[Path, list[_Part]] = defaultdict(list)
     for path in files:
         scan, channel = _split_name(path, channels)
         groups[scan].append((channel, path))
-    numbering = cache(partial(_numbering, channels=channels))
+    beside = cache(partial(_numbering, channels=channels))
+    described = cache(partial(_described_numbering, channels=channels))
     found = []
     for scan, parts in groups.items():
-        first_file = parts[0][1]
-        found += _cases(scan, parts, channels, numbering(first_file.parent))
+        folder = parts[0][1].parent
+        if descriptions is not None and _depends_on_numbers(parts, channels):
+            numbering = described(descriptions, folder)
+        else:
+            numbering = beside(folder)
+        found += _cases(scan, parts, channels, numbering)
     return found
 
 
-def _described_scans(folder: Path, channels: Sequence[str]) -> list[tuple[Path, Case]]:
-    """Return the scans that match the pattern "scanPath" in a folder's dataset.json; none without such a pattern.
+def _depends_on_numbers(parts: Sequence[_Part], channels: Sequence[str]) -> bool:
+    """Return whether the order of a scan's files or volumes can decide which of them a model reads as a channel."""
+    keys = [key for key, _ in parts]
+    if all(isinstance(key, str) for key in keys):
+        return False
+    return 0 in keys or (len(channels) > 1 and not _are_colours(channels))
+
+
+def _are_colours(channels: Iterable[str]) -> bool:
+    return all(colour_index(name) is not None for name in channels)
+
+
+def _with_scan_paths(given: Path) -> list[Description]:
+    """Return the descriptions of the datasets in an input that locate their scans with the pattern "scanPath"."""
+    if not given.is_dir():
+        return []
+    root = given.resolve()
+    if is_present(root / DESCRIPTION):
+        found = [read_description(root / DESCRIPTION)]
+        return found if found[0].scan_paths else []
+    paths = descriptions_in(root)
+    folders = {path.parent for path in paths}
+    found = []
+    for path in paths:
+        is_topmost = folders.isdisjoint(path.parent.parents)
+        if is_topmost and (description := read_own_description(path)) and description.scan_paths:
+            found.append(description)
+    return found
+
+
+def _described_scans(
+    description: Description, channels: Sequence[str], descriptions: ScanDescriptions
+) -> list[tuple[Path, Case]]:
+    """Return the scans that match the pattern "scanPath" in a dataset.json.
 
     Each scan comes with the path from which its name is made later.
     """
-    if not is_present(folder / DESCRIPTION):
-        return []
-    description = read_description(folder / DESCRIPTION)
-    if not description.scan_paths:
-        return []
-    numbering = dict(_numbering(folder, list(map(plain_channel, channels))))
+    folder = description.folder
+    numbering = dict(_described_numbering(descriptions, folder, list(map(plain_channel, channels))))
     cases = described_cases(replace(description, channels=numbering), walk(folder)[0]).cases
     return [(folder / case.name, Case("", case.images, None)) for case in cases]
+
+
+def _undescribed_files(inputs: Sequence[Path], described: Set[Path]) -> list[Path]:
+    """Return the image files of the inputs that lie outside the `described` folders."""
+    others = [given for given in inputs if given.resolve() not in described]
+    return [path for path in _image_files(others) if described.isdisjoint(path.parents)]
 
 
 def _image_files(inputs: Sequence[Path]) -> list[Path]:
@@ -255,9 +301,25 @@ def _numbering(folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
     for parent in (folder, folder.parent):
         if not is_present(parent / DESCRIPTION):
             continue
-        description = read_own_description(parent / DESCRIPTION, needed=("channel_names", "modality"))
+        description = read_own_description(parent / DESCRIPTION, CHANNEL_KEYS)
         if description and not set(channels).isdisjoint(description.channels.values()):
             return description.channels
+    return dict(enumerate(channels))
+
+
+def _described_numbering(descriptions: ScanDescriptions, folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
+    """Return the channel that each number stands for in a folder of scans to predict."""
+    for description in descriptions.of(folder):
+        declared = description.channels.values()
+        if not set(channels).isdisjoint(declared):
+            return description.channels
+        # A single channel cannot be confused under another name, and colours are converted.
+        if len(declared) > 1 and not _are_colours(declared):
+            cause = (
+                f"{description.folder / DESCRIPTION} declares the channels {', '.join(declared)}, but the model reads "
+                f"{', '.join(channels)}"
+            )
+            raise RefusedError(Reason.MODALITY_MISSING, cause, "if only the names differ, write the model's there")
     return dict(enumerate(channels))
 
 
@@ -277,7 +339,7 @@ def _cases(
     keys = [key for key, _ in parts]
     if keys in ([None], [0]):
         return [(scan, whole(parts[0][1]))]
-    is_colour = all(colour_index(name) is not None for name in channels)
+    is_colour = _are_colours(channels)
     needs_one_file = len(numbering) == 1 or is_colour
     named = [(numbering.get(key) if isinstance(key, int) else key, path) for key, path in parts]
     images = {name: Volume(path) for name, path in named if name is not None and name in channels}

@@ -1,0 +1,82 @@
+"""Scans to predict follow the dataset.json that an evaluation of their folder would follow."""
+
+import json
+
+import pytest
+from PIL import Image
+
+from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_protocol.reasons import RefusedError
+
+MODEL = ("ct", "pet")
+PET_FIRST = {"channel_names": ["PET", "CT"], "resampleTo": "PET"}
+
+
+def write_scan(folder, name="case"):
+    folder.mkdir(parents=True)
+    for number in range(2):
+        Image.linear_gradient("L").save(folder / f"{name}_{number:04}.png")
+
+
+def describe(folder, description):
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "dataset.json").write_text(json.dumps(description))
+
+
+def pet_files(inputs):
+    return [scan.images["pet"].path.name for scan in find_scans(inputs, MODEL)]
+
+
+@pytest.mark.parametrize(
+    ("described", "given"),
+    [
+        ("east", ["east"]),
+        ("east", ["."]),
+        ("east", ["east/test/images"]),
+        ("east", ["east/test/images/case_0000.png", "east/test/images/case_0001.png"]),
+        ("east/meta", ["east"]),
+    ],
+)
+def test_a_description_numbers_the_channels_and_gives_the_grid_at_any_depth(tmp_path, described, given):
+    write_scan(tmp_path / "east/test/images")
+    describe(tmp_path / described, PET_FIRST)
+
+    (scan,) = find_scans([tmp_path / each for each in given], MODEL)
+
+    assert scan.images["pet"].path.name == "case_0000.png"
+    assert scan.grid_channel == "pet"
+
+
+def test_a_description_beside_a_linked_folder_counts(tmp_path):
+    write_scan(tmp_path / "storage/images")
+    describe(tmp_path / "east", PET_FIRST)
+    (tmp_path / "east/images").symlink_to(tmp_path / "storage/images")
+
+    assert pet_files([tmp_path / "east/images"]) == ["case_0000.png"]
+
+
+def test_each_dataset_of_an_input_follows_only_its_own_description(tmp_path):
+    for site in ("east", "north", "west"):
+        write_scan(tmp_path / site / "test/images", site)
+    describe(tmp_path / "east", PET_FIRST)
+    describe(tmp_path / "north", {"channel_names": ["CT", "PET"]})
+
+    assert pet_files([tmp_path]) == ["east_0000.png", "north_0001.png", "west_0001.png"]
+
+
+def test_a_pattern_of_paths_is_followed_below_the_input_too(tmp_path):
+    write_scan(tmp_path / "west", "west")
+    for channel in MODEL:
+        (tmp_path / "east" / channel).mkdir(parents=True)
+        Image.linear_gradient("L").save(tmp_path / "east" / channel / "a.png")
+    describe(tmp_path / "east", PET_FIRST | {"scanPath": "{channel}/{case}.png"})
+
+    assert pet_files([tmp_path]) == ["a.png", "west_0001.png"]
+
+
+def test_several_channels_of_which_the_model_has_none_are_refused(tmp_path):
+    write_scan(tmp_path / "test/images")
+    describe(tmp_path, {"channel_names": ["Tracer", "Anatomy"]})
+
+    with pytest.raises(RefusedError, match="tracer, anatomy, but the model reads ct, pet"):
+        find_scans([tmp_path], MODEL)
