@@ -1,12 +1,13 @@
-"""Read from dataset.json what the mask files hold, for jobs that open them without Fedward's readers."""
+"""Read how a dataset numbers its labels, channels and classes, for jobs that open the files themselves."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-from fedward_imaging.datasets.description import find_description
+from fedward_imaging.datasets.description import Description, find_description
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.legend.declared import BACKGROUND, colour_text, read_declared
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import RefusedError
 
@@ -25,3 +26,51 @@ def stored_values(root: Path) -> dict[str, frozenset[str]]:
         colours = [colour_text(colour) for colour, value in legend.colours if value in values]
         found[label_name(name)] = frozenset(colours or (str(exchanged.get(value, value)) for value in values))
     return found
+
+
+def stored_channels(root: Path) -> dict[str, int]:
+    """Return the number of each declared channel; nothing without a declaration."""
+    try:
+        description = find_description(root, walk(root)[0])
+    except RefusedError:  # as in `stored_values`
+        return {}
+    return {name: number for number, name in description.channels.items()}
+
+
+def stored_classes(root: Path) -> dict[tuple[str, str], object]:
+    """Return what stands for each class in the files, by the way of numbering and the class.
+
+    A program can take the cells of a table, the order of "classFolders", or the sorted names of the folders, as
+    torchvision's ImageFolder does.
+    """
+    try:
+        description = find_description(root, walk(root)[0])
+    except RefusedError:  # as in `stored_values`
+        return {}
+    found: dict[tuple[str, str], object] = {}
+    for column, meanings in description.cell_values.items():
+        for name in filter(None, meanings.values()):
+            cells = {cell for cell, meaning in meanings.items() if class_name(meaning) == class_name(name)}
+            found[f"cells of {column}", class_name(name)] = cells
+    for number, name in enumerate(description.class_folders):
+        found["declared folders", class_name(name)] = number
+    for number, name in enumerate(sorted(_folder_classes(root, description))):
+        found["sorted folders", class_name(name)] = number
+    return found
+
+
+def _folder_classes(root: Path, description: Description) -> set[str]:
+    """Return the classes of a dataset that has a folder for each, and else nothing."""
+    from fedward_imaging.datasets.discovery.classified import FOLDERS_FORMAT, find_classified
+
+    if description.class_folders:
+        return set(description.class_folders)
+    if description.labels:  # the dataset has masks, or numbers its classes itself
+        return set()
+    try:
+        folder = find_classified(root)
+    except RefusedError:  # as in `stored_values`
+        return set()
+    if folder.format != FOLDERS_FORMAT:
+        return set()
+    return {name for case in folder.cases for name in case.classes.values()}

@@ -57,6 +57,8 @@ class NoticeCode(StrEnum):
     LABEL_USE_DIFFERS = "LabelUseDiffers"
     OVERLAP_DIFFERS = "OverlapDiffers"
     CLASSES_DIFFER = "ClassesDiffer"
+    CHANNEL_ORDER_DIFFERS = "ChannelOrderDiffers"
+    CLASS_ORDER_DIFFERS = "ClassOrderDiffers"
     CLASS_SHARES_DIFFER = "ClassSharesDiffer"
     VALUES_FILLED = "ValuesFilled"
     """Images hold NaN or infinity, which were replaced."""

@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from PIL import Image
 from tests.process.in_process import fedward
 
 from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
@@ -42,3 +43,44 @@ def test_a_program_is_warned_if_it_reads_the_masks_itself(tmp_path, reading, war
     job = Request(program, sites(tmp_path, SWAPPED)).job()
     check_bundle_labels(job)
     assert len(list(raw_label_findings(job))) == warnings
+
+
+def program_warnings(root, reading="data.glob('*')"):
+    program = root / "train.py"
+    program.write_text(f"import fedward\nfederation = fedward.connect({{}})\nfederation.{reading}\n")
+    job = Request(program, {name: root / "sites" / name for name in ("north", "south")}).job()
+    return [each.warning.code for each in raw_label_findings(job)]
+
+
+@pytest.mark.parametrize(
+    ("north", "south", "codes"),
+    [
+        ({"channel_names": ["T1", "T2"]}, {"modality": {"0": "t2", "1": "t1"}}, ["ChannelOrderDiffers"]),
+        ({"channel_names": ["T1", "T2"]}, {"channel_names": {"1": "t2", "0": "t1"}}, []),
+        ({"classFolders": ["flat", "round"]}, {"classFolders": ["round", "flat"]}, ["ClassOrderDiffers"]),
+        (
+            {"cellValues": {"0": "flat", "1": "round"}},
+            {"cellValues": {"1": "flat", "0": "round"}},
+            ["ClassOrderDiffers"],
+        ),
+        ({"cellValues": {"0": "flat", "1": "round"}}, {"cellValues": {"1": "round", "0": "Flat"}}, []),
+    ],
+)
+def test_a_program_is_warned_if_the_sites_declare_other_orders(tmp_path, north, south, codes):
+    for name, description in (("north", north), ("south", south)):
+        (tmp_path / "sites" / name).mkdir(parents=True)
+        (tmp_path / "sites" / name / "dataset.json").write_text(json.dumps(description))
+
+    assert program_warnings(tmp_path) == codes
+    assert program_warnings(tmp_path, "cases()") == []
+
+
+@pytest.mark.parametrize(("south", "codes"), [(["round", "tall"], ["ClassOrderDiffers"]), (["flat", "round"], [])])
+def test_a_program_is_warned_if_a_missing_class_folder_shifts_the_others(tmp_path, south, codes):
+    for site, classes in (("north", ["flat", "round", "tall"]), ("south", south)):
+        for name in classes:
+            (tmp_path / "sites" / site / name).mkdir(parents=True)
+            for number in range(5):
+                Image.linear_gradient("L").save(tmp_path / "sites" / site / name / f"{name}{number}.png")
+
+    assert program_warnings(tmp_path) == codes
