@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +21,15 @@ _INTEGERS |= {"U8": "u1", "U16": "<u2", "U32": "<u4", "U64": "<u8"}
 _SAVE_AGAIN = "write it with torch.save(model.state_dict(), FILE) or safetensors.torch.save_file"
 _STATE_KEYS = ("state_dict", "model_state_dict", "model", "network_weights", "network", "net")
 """Where checkpoints of Lightning, MONAI, nnU-Net and PyTorch's tutorials have the weights."""
+_NUMPY_GLOBALS = (
+    "numpy.dtype",
+    "numpy.ndarray",
+    "numpy._core.multiarray.scalar",
+    "numpy._core.multiarray._reconstruct",
+    "numpy.core.multiarray.scalar",
+    "numpy.core.multiarray._reconstruct",
+)
+"""What a pickle names for NumPy's numbers and arrays, in NumPy 2 and in NumPy 1."""
 
 
 def read_weights(path: Path) -> dict[str, Values]:
@@ -115,12 +125,31 @@ def _load_pytorch(path: Path) -> dict[str, Any]:
     import torch
 
     try:
-        with path.open("rb") as file:  # given a path, torch goes by its suffix
-            saved = torch.load(file, map_location="cpu", weights_only=True)
+        saved = _unpickle(path)
     except Exception as error:  # a damaged pickle raises almost any type
         detail = f"model.initial is damaged, or contains objects that could run code when loaded; {_SAVE_AGAIN}"
         raise RefusedError(Reason.MALFORMED, detail) from error
     return {str(name): value for name, value in _state_dict(saved).items() if torch.is_tensor(value)}
+
+
+def _unpickle(path: Path) -> object:
+    import torch
+
+    with suppress(pickle.UnpicklingError), path.open("rb") as file:  # given a path, torch goes by its suffix
+        return torch.load(file, map_location="cpu", weights_only=True)
+    # Checkpoints such as nnU-Net's keep scores as NumPy values beside the weights.
+    with torch.serialization.safe_globals([(_Skipped, name) for name in _NUMPY_GLOBALS]), path.open("rb") as file:
+        return torch.load(file, map_location="cpu", weights_only=True)
+
+
+class _Skipped:
+    """Takes the place of NumPy's objects in a checkpoint, so that none of NumPy's code runs on the file's content."""
+
+    def __init__(self, *_: object) -> None:
+        pass
+
+    def __setstate__(self, _: object) -> None:
+        pass
 
 
 def _state_dict(saved: object) -> Mapping[Any, Any]:
