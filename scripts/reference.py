@@ -44,6 +44,8 @@ PLANNED_FIELDS = (
     "training.normalization",
     "training.robustScaling",
     "training.initialOutputs",
+    "training.initialChannels",
+    "training.initialTargets",
     "training.warmupSteps",
     "training.updateRms",
     "training.fitWindows",

@@ -10,6 +10,8 @@ from typing import Any
 import numpy as np
 
 from fedward.models import Arrays, Model, arrays_of, load_into, plain_name, unexchanged_tensors
+from fedward.named_weights import OUTPUT_TENSORS as OUTPUT_TENSORS
+from fedward.named_weights import Rearranged, rearrange
 from fedward.weights import read_integers, read_weights, without_wrapper
 from fedward_protocol import plan as plans
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
@@ -20,14 +22,8 @@ from fedward_protocol.tasks import built_in_task
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, has_covariance
 from fedward_protocol.unexchanged_tensors import UnexchangedTensors
 
-OUTPUT_TENSORS = "output_tensors"
-"""The name of an optional attribute of a model, which lists the tensors of its output layers.
-
-It maps each tensor's name to whether the set of outputs affects only that tensor's rows. Comparing shapes would miss
-these tensors if `model.initial` predicts different labels, but equally many.
-"""
 _COPY = "from the job that trained it, copy"
-_NEW_LOGIT_GAP = 3
+_NAMING_FIELDS = ("initialOutputs", "initialChannels", "initialTargets")
 _MAX_LEFT_OUT = 0.25
 """The largest share of a model's values that may be in tensors whose shape differs from that in `model.initial`.
 
@@ -38,7 +34,7 @@ With more, the initial weights count as those of another network.
 def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]:
     """Copy a file's weights into a model, and return the tensors that keep their own values.
 
-    Those are the tensors of an input or output layer with another number of channels.
+    Those are the tensors of an input or output layer with another number of channels, unless the plan names these.
 
     Raises:
         RefusedError: the weights are those of another network, or a tensor that is left out would not be trained.
@@ -52,14 +48,16 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     task = built_in_task(plan["model"].get("task"), has_own_code=not plan["model"].get("network"))
     if task and task.needs_bundle:
         found = _without_bundling(found, own)
-    outputs = getattr(model, OUTPUT_TENSORS, {})
-    left_out = list(dict.fromkeys([*_other_channels(own, found), *(name for name in outputs if name in found)]))
-    _check_trained(left_out, own, found, plan)
-    regrouped = _outputs_by_name([name for name in left_out if outputs.get(name, True)], own, found, plan)
-    left_out = [name for name in left_out if name not in regrouped]
+    rearranged = _by_name(model, own, found, plan)
+    found = found | rearranged.tensors
+    left_out = _other_channels(own, found)
+    untrained = dict(rearranged.untrained)
+    for name in left_out:
+        untrained[name] = f"{name} is {own[name].shape} in the model and {found[name].shape} in model.initial"
+    _check_trained(untrained, plan)
     if left_out:
         sys.stderr.write(f"warning: {describe_left_out(left_out)}\n")
-    weights = found | {name: own[name] for name in left_out} | regrouped | profiles
+    weights = found | {name: own[name] for name in left_out} | profiles
     # A job that trains votes again, perhaps on other regions. One that only evaluates must score the same model.
     if found_votes is not None and not plan["rounds"]["count"]:
         if votes is not None and votes.shape == found_votes.shape:
@@ -144,48 +142,24 @@ def _other_channels(own: Arrays, found: Arrays) -> list[str]:
     return names if differing <= _MAX_LEFT_OUT * total else []
 
 
-def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> Arrays:
-    """Rebuild the output layers among `names`, so that each label or class keeps its weights from `model.initial`.
-
-    `own` is the new model, and `found` the initial weights; their outputs are matched by name. With softmax, a new
-    output starts as a less likely copy of the background, so that no prediction changes at first.
-    """
-    before = plan.get("training", {}).get("initialOutputs")
-    if not before:
-        return {}
-    settings = plans.Plan.model_validate(plan)
-    after = settings.output_names
-    scale = (settings.model.network or plans.Network()).args.get("logit_scale")
-    gap = _NEW_LOGIT_GAP / scale if isinstance(scale, int | float) else _NEW_LOGIT_GAP
-    regrouped = {}
-    for name in names:
-        # A sub-pixel convolution has several rows for each output.
-        rows, rest = divmod(len(own[name]), len(after))
-        if rest or found[name].shape != (rows * len(before), *own[name].shape[1:]):
-            continue
-        earlier = dict(zip(before, np.split(found[name], len(before)), strict=True))
-        fresh = np.split(own[name], len(after))
-        if before[0] == after[0] == "background":
-            is_bias = own[name].ndim == 1
-            fresh = [earlier["background"] - (gap if is_bias else 0)] * len(after)
-        elif before[0] == "background":  # a logit of softmax counts only relative to the others
-            earlier = {output: values - earlier["background"] for output, values in earlier.items()}
-        regrouped[name] = np.concatenate([earlier.get(output, new) for output, new in zip(after, fresh, strict=True)])
-    return regrouped
+def _by_name(model: Model, own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> Rearranged:
+    """Return the tensors that change because the plan names the outputs, channels or classes of `model.initial`."""
+    if not any(plan.get("training", {}).get(field) for field in _NAMING_FIELDS):
+        return Rearranged()
+    return rearrange(model, own, found, plans.Plan.model_validate(plan))
 
 
-def _check_trained(left_out: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> None:
-    """Raise RefusedError if the job would never train a tensor that could not be loaded from `model.initial`.
+def _check_trained(untrained: Mapping[str, str], plan: Mapping[str, Any]) -> None:
+    """Raise RefusedError if the job would never train a tensor that `model.initial` does not have in full.
 
-    `left_out` names those tensors. `own` has the model's tensors, and `found` the initial weights.
+    `untrained` maps those tensors to a clause that says what is missing.
     """
     settings = plans.Model.model_validate(plan["model"])
-    for name in left_out:
+    for name, cause in untrained.items():
         if not plan["rounds"]["count"]:
             remedy = "this job does not train, so give it the channels and outputs of the job that did"
         elif not settings.may_change(name):
             remedy = "add it to model.trainable"
         else:
             continue
-        detail = f"{name} is {own[name].shape} in the model and {found[name].shape} in model.initial; {remedy}"
-        raise RefusedError(Reason.TRAINING_FAILED, detail)
+        raise RefusedError(Reason.TRAINING_FAILED, f"{cause}; {remedy}")

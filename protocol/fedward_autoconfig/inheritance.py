@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from fedward_autoconfig.initial_weights import keeps_all_channels, name_channels
 from fedward_autoconfig.inputs.channels import are_shared, has_some_channels
 from fedward_autoconfig.segmentation.sides import mirrored_axes, prediction_axes
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
@@ -49,11 +50,13 @@ class Inheritance:
         spec: the spec as camelCase JSON.
         choices: the settings that were copied.
         kept: the fields to which automatic configuration may add nothing, because the earlier job had no more there.
+        scaling: the normalisation of each of the earlier model's channels, which they keep if the job adds others.
     """
 
     spec: dict[str, Any]
     choices: tuple[Choice, ...] = ()
     kept: frozenset[str] = frozenset()
+    scaling: Mapping[str, Any] | None = None
 
 
 def inherit(
@@ -85,7 +88,8 @@ def inherit(
     plan = earlier.plan
     known = [draft.usable(site) for site in sites]
     has_same_axes = _has_axes_of(draft, plan, known)
-    _inherit_channels(draft, plan, known)
+    scaling = as_json(_scaling_by_channel(plan, draft.get("training.initialChannels")))
+    _inherit_channels(draft, plan, known, scaling)
     inherit_targets(draft, plan)
     has_same_regions = rules_of(task).inherit(draft, earlier, known)
     _inherit_task(draft, task)
@@ -103,7 +107,7 @@ def inherit(
         inherit_field(draft, "training.mirrorPrediction", plan.training.mirror_prediction)
     if draft.only_evaluates and draft.get("training.mirrorPrediction"):  # a job that trains flips its own axes
         inherit_field(draft, "training.mirror", mirrored_axes(plan))
-    return Inheritance(draft.spec, tuple(draft.choices), frozenset(draft.kept))
+    return Inheritance(draft.spec, tuple(draft.choices), frozenset(draft.kept), scaling)
 
 
 def _inherit_checks(draft: Draft, earlier: EarlierModel) -> None:
@@ -120,12 +124,13 @@ def _inherit_checks(draft: Draft, earlier: EarlierModel) -> None:
 def inherit_targets(draft: Draft, plan: Plan) -> None:
     """Copy an earlier plan's targets to a job that has none, and their classes to targets that list no classes.
 
-    A model's outputs are matched to classes by position. A job that trains may still have other targets or classes.
+    A job that trains may have other targets or classes, which are then matched by name.
     The label of the lesion is copied too, because it decides which files of a dataset are read. A job with the same
     targets also gets `data.classLevel`.
 
     Raises:
-        ConfigurationError: classes are in another order, or a job that only evaluates has other targets or classes.
+        ConfigurationError: a job that only evaluates has other targets or classes, or a site is too old for classes
+            in another order.
     """
     earlier = plan.data.targets
     task = task_of_job(plan.model.task, has_targets=True)
@@ -142,7 +147,8 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
             is_reordered = is_reordered or (own != theirs and sorted(own) == sorted(theirs))
         targets.append(target | {"classes": list(classes)} if classes and not target.get("classes") else target)
     has_other_outputs = outputs(map(Target.model_validate, targets)) != outputs(earlier)
-    if is_reordered or (draft.only_evaluates and has_other_outputs):
+    is_misread = is_reordered and not draft.can_use(Capability.INITIAL_TARGETS)
+    if is_misread or (draft.only_evaluates and has_other_outputs):
         raise ConfigurationError(
             f"model.initial predicts {'; '.join(map(show_target, earlier))}, so this job would misread its outputs; "
             "name its targets in this order, and leave out their classes"
@@ -183,6 +189,8 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
         own.pop("model.network.args.mirror_axis", None)
     if plan.training.initial_outputs:  # the task has its own words for a change of regions
         own.pop("data.regions", None)
+    if keeps_all_channels(plan):
+        del own["data.modalities"]
     warnings = [
         f"{field} is {_shown(value)}, but model.initial has {_shown(theirs[field])}, so {effect}"
         for field, value in own.items()
@@ -221,8 +229,8 @@ def _has_axes_of(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> bo
     return all(len(size) == len(earlier.training.patch) for size in sizes if size)
 
 
-def _inherit_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> None:
-    modalities = earlier.data.modalities
+def _inherit_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics], scaling: Mapping[str, Any]) -> None:
+    modalities = draft.get("training.initialChannels") or earlier.data.modalities
     fits = are_shared(modalities, sites) if sites else not names_brats(draft)
     task = earlier.model.built_in_task
     if sites and task and task.has_regions and all(has_some_channels(site, modalities) for site in sites):
@@ -230,7 +238,7 @@ def _inherit_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) 
     if fits or draft.only_evaluates:
         inherit_field(draft, "data.modalities", modalities)
         inherit_field(draft, "training.channelDropout", earlier.training.channel_dropout or None)
-    scaling = _scaling_by_channel(earlier)
+    name_channels(draft, earlier, sites)
     channels = [channel_name(name) for name in draft.get("data.modalities") or ()]
     if channels and set(channels) <= scaling.keys():
         inherit_field(draft, "training.normalization", [scaling[name] for name in channels])
@@ -323,8 +331,8 @@ def _arguments(plan: Plan, other: Plan) -> dict[str, Any]:
     return {f"model.network.args.{name}": own.get(name) for name in names}
 
 
-def _scaling_by_channel(plan: Plan) -> dict[str, Normalization]:
-    return dict(zip(map(channel_name, plan.data.modalities), normalization_of(plan), strict=False))
+def _scaling_by_channel(plan: Plan, renamed: Sequence[str] | None = None) -> dict[str, Normalization]:
+    return dict(zip(map(channel_name, renamed or plan.data.modalities), normalization_of(plan), strict=False))
 
 
 def _spelt(names: Iterable[str]) -> list[str]:

@@ -53,6 +53,7 @@ def configure(
     site_sizes: Collection[SiteSize] = (),
     shares_machine: bool = False,
     cpu_sites: Collection[str] = (),
+    earlier_scaling: Mapping[str, Any] | None = None,
 ) -> Configuration:
     """Complete a job of a built-in task.
 
@@ -71,6 +72,7 @@ def configure(
         site_sizes: The size and the `minCases` of each training site. Without them, the rules count on a validation.
         shares_machine: Whether all sites run on one machine, so that a round takes as long as all of them together.
         cpu_sites: The sites that are known to train on CPUs, for which the rounds' deadline must allow.
+        earlier_scaling: The normalisation of each channel of `model.initial`, as `inherit` returns it.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -89,6 +91,7 @@ def configure(
         starts_from_resnet=starts_from_resnet,
         kept=kept,
         site_sizes=site_sizes,
+        earlier_scaling=earlier_scaling,
     )
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.initial_weights import without_later_names
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
@@ -126,6 +127,7 @@ class JobFile:
         if self.is_named_after_folder:
             # Renaming that folder does not make it another job.
             plan = plan.model_copy(update={"job": begun.job})
+        plan = without_later_names(plan, begun, self.inherited)
         if self.as_in_0_3 is not None and plan != begun:
             with suppress(InputError):  # it is incomplete without what it inherits
                 older = replace(self, job=self.as_in_0_3, as_in_0_3=None).plan_to_resume(begun)
@@ -155,7 +157,7 @@ class JobFile:
             of_spec.append(_TEST_OMITTED)
         if self.site_data and not has_run:
             of_spec += Outlook(plan or self.plan(), self.site_sizes()).warnings()
-        if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
+        if self.needs_hub or self.job.spec.model.script or not (self.weights or self.configuration):
             return of_spec
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()

@@ -34,7 +34,7 @@ from fedward_protocol.scores.clinical import OF_LESIONS
 
 _MAX_SETTING_LENGTH = 48
 _SPLIT_SEED = "data.splitSeed"
-_OF_TRAINING = ("ancestors", "rounds.", "aggregation.", "model.initial")
+_OF_TRAINING = ("ancestors", "rounds.", "aggregation.", "model.initial", "training.initial")
 """The settings that say nothing about an evaluation, once its model is named."""
 _FOLD = "data.fold.number"
 _SPLIT_SETTINGS = fields_where(lambda effect: effect.split in (SplitEffect.TEST, SplitEffect.VALIDATION))

@@ -30,7 +30,7 @@ def write_page(source: Path, plan: Plan, site: str, folder: Path, *, is_syntheti
         job=plan.job.name,
         site=site,
         findings=findings,
-        cause=describe_cause(findings.evidence),
+        cause=describe_cause(findings.evidence, plan),
         is_weak=findings.evidence.agreement is not None and not has_learnt(findings.evidence),
         is_firm=bool(firmly_contradicted(findings)),
         is_synthetic=is_synthetic,

@@ -27,6 +27,7 @@ class MobileNetBackbone(PictureEncoder):
     """Describes an image by the mean of each of `FEATURES` feature maps."""
 
     width = FEATURES
+    first_kernel = f"encoder.{FIRST_KERNEL}"
 
     def __init__(self, channels: int) -> None:
         super().__init__()
@@ -49,7 +50,7 @@ class MobileNetBackbone(PictureEncoder):
         published = load_file(file)
         weights = {f"encoder.{name}": values for name, values in published.items()}
         weights |= {name.removeprefix(_NEXT_BLOCK): each for name, each in published.items() if _NEXT_BLOCK in name}
-        load_encoder(self, f"encoder.{FIRST_KERNEL}", weights)
+        load_encoder(self, self.first_kernel, weights)
 
     def _maps(self, pictures: torch.Tensor) -> torch.Tensor:
         standardised = (pictures.float() - _IMAGENET_MEAN) / _IMAGENET_STD

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -10,6 +11,7 @@ from fedward_autoconfig.classification.rules import TOO_SHORT_FOR_A_HEAD
 from fedward_autoconfig.classification.targets import names_show_positive
 from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
+from fedward_autoconfig.initial_weights import assumed_channels
 from fedward_autoconfig.inputs.channels import unused_channels
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice
@@ -42,6 +44,9 @@ def cautions(
         capabilities: the sites' capabilities for which the plan was made.
     """
     warnings = contradictions(plan, earlier, capabilities) if earlier else []
+    task = plan.model.built_in_task
+    if task and plan.model.initial:
+        warnings += rules_of(task).initial_cautions(plan, earlier)
     warnings += _nobody_held_out(plan, earlier.plan) if earlier else ()
     warnings += _test_left_out(plan, earlier.plan) if earlier else ()
     if sends_profiles(plan) and capabilities.rules_out(Capability.COARSE_PROFILE):
@@ -51,10 +56,11 @@ def cautions(
                 "upgrade that site, or remove training.predictionChecks",
             )
         )
+    known = list(sites)
+    warnings += _other_channel_order(plan, known)
     if "auto" not in given.get("model", {}):
         return warnings
-    known = list(sites)
-    if task := plan.model.built_in_task:
+    if task:
         warnings += rules_of(task).cautions(plan, known)
         warnings += short_deadline_warning(plan, known)
     if earlier and not given["data"].get("modalities") and (unused := unused_channels(known, plan.data.modalities)):
@@ -62,7 +68,7 @@ def cautions(
             Advice(
                 "the data have channels that model.initial lacks, and that this job does not read: "
                 f"{', '.join(unused)}",
-                "to train on them, list all channels in data.modalities; the input layer is then reinitialised",
+                "to train on them, list all channels in data.modalities",
             )
         )
     if exact_scores := exact_scores_warning(plan, capabilities):
@@ -75,6 +81,8 @@ def cautions(
                 "normalisation, spacing and patch",
             )
         )
+        if not given["data"].get("modalities"):
+            warnings += assumed_channels(plan)
     return [*warnings, *_guessed_positives(given, plan, earlier)]
 
 
@@ -103,6 +111,22 @@ def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
             f"scores may be too optimistic: the job of model.initial had {', '.join(differing)}, so that model may "
             f"have been trained on patients who are now held out at {', '.join(shared)}",
             "use the same split as that job",
+        )
+
+
+def _other_channel_order(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
+    """Yield a warning if a job has its own code, and the sites store a channel at different positions."""
+    if plan.model.is_built_in:
+        return
+    positions = defaultdict(set)
+    for site in sites:
+        for position, channel in enumerate(site.channels):
+            positions[channel.name].add(position)
+    if differing := sorted(name for name, found in positions.items() if len(found) > 1):
+        yield Advice(
+            f"the sites give the channels {', '.join(differing)} different numbers, so a bundle or a program that "
+            "opens the scans itself mixes them up",
+            "store the channels in the same order at all sites, or read them with federation.cases()",
         )
 
 

@@ -165,6 +165,7 @@ def configured(
             has_pretrained=has_pretrained,
             starts_from_resnet=starts_from_resnet,
             kept=inherited.kept,
+            earlier_scaling=inherited.scaling,
             site_sizes=[sizes[site] for site in training_sites(sizes, job.spec.evaluation)],
             shares_machine=shares_machine,
             cpu_sites=cpu_sites,

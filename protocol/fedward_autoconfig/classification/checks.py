@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from fedward_autoconfig.initial_weights import name_targets
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError, inherit_field, outputs
@@ -42,6 +43,7 @@ def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statisti
     """
     _inherit_head(draft, earlier.plan)
     _check_head(draft, earlier.plan)
+    name_targets(draft, earlier.plan)
     if draft.only_evaluates and draft.can_use(Capability.THRESHOLD):
         _inherit_thresholds(draft, earlier)
     if draft.only_evaluates and draft.can_use(Capability.DECISION_WEIGHTS):

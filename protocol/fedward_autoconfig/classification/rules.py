@@ -19,7 +19,7 @@ from fedward_autoconfig.classification.picture_size import (
 from fedward_autoconfig.classification.targets import choose_classes
 from fedward_autoconfig.classification.thresholds import choose_positive_shares
 from fedward_autoconfig.footprint import halves_features
-from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities
+from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities, earlier_normalization
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.small_sites import chance_of_validation
 from fedward_autoconfig.spec.capabilities import Capability
@@ -196,7 +196,10 @@ def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
         wanted = [channel_name(name) for name in draft.choose("data.modalities", RGB if is_colour else GREY, reason)]
     else:
         wanted = choose_modalities(draft, pool)
-    methods = [_normalization(name, pool, has_lesion=bool(draft.get("data.lesion"))) for name in wanted]
+    has_lesion = bool(draft.get("data.lesion"))
+    methods = [
+        earlier_normalization(draft, name) or _normalization(name, pool, has_lesion=has_lesion) for name in wanted
+    ]
     reason = "; ".join(dict.fromkeys(reason for _, reason in methods))
     draft.choose("training.normalization", [method for method, _ in methods], reason)
     return len(wanted)

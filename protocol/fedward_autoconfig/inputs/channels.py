@@ -115,7 +115,7 @@ def choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
         if not holders:
             continue
         measured = {site: found[site].get(name, pool.sites[site].channels[0]) for site in holders}
-        method, reason = _normalization(draft, pool, measured)
+        method, reason = earlier_normalization(draft, name) or _normalization(draft, pool, measured)
         methods.append(method)
         reasons.setdefault(reason, []).append(name)
     summary = "; ".join(f"{show_names(names)}: {reason}" for reason, names in reasons.items())
@@ -123,6 +123,13 @@ def choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
         raise ConfigurationError(f"training.normalization needs one entry for each channel: {show_names(wanted)}")
     _choose_robust_scaling(draft)
     return len(wanted)
+
+
+def earlier_normalization(draft: Draft, channel: str) -> tuple[dict[str, Any], str] | None:
+    """Return the normalisation with which `model.initial` reads a channel, and the reason; None for a new channel."""
+    if channel not in draft.earlier_scaling:
+        return None
+    return draft.earlier_scaling[channel], "scaled as model.initial was trained"
 
 
 def _choose_robust_scaling(draft: Draft) -> None:

@@ -7,9 +7,11 @@ from collections.abc import Iterator, Sequence
 from fedward_autoconfig.segmentation.regions import Regions, brats_regions, declares_labels, name_regions
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft, show_names
+from fedward_autoconfig.spec.earlier import inherit_field
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.initial_names import match_names
 from fedward_protocol.plan import Plan
 
 
@@ -31,11 +33,18 @@ def add_new_labels(draft: Draft, earlier: Regions | None, sites: Sequence[Statis
     return True
 
 
-def keep_common_outputs(draft: Draft, earlier: Plan) -> None:
-    """Set `training.initialOutputs`, so that the regions shared with the earlier model keep their weights."""
-    common = [name for name in earlier.data.region_names if name in (draft.get("data.regions") or ())]
-    if common and not draft.only_evaluates and draft.can_use(Capability.INITIAL_OUTPUTS):
-        draft.choose("training.initialOutputs", earlier.output_names, f"the weights of {show_names(common)} are kept")
+def keep_common_outputs(draft: Draft, earlier: Plan, sites: Sequence[Statistics] = ()) -> None:
+    """Set `training.initialOutputs`, so that the regions shared with the earlier model keep their weights.
+
+    The field is also set if nothing changes, because it shows that the order of the outputs is known.
+    """
+    # Without regions so far, the job gets one for each label of the sites.
+    regions = draft.get("data.regions") or _labels_outside({}, sites)
+    has_same_activation = draft.get("training.activation") in (None, earlier.training.activation or "sigmoid")
+    if len(regions) == len(earlier.data.region_names) == 1 and has_same_activation:
+        return  # a single region cannot be confused, so it keeps its weights under any name
+    if draft.can_use(Capability.INITIAL_OUTPUTS):
+        inherit_field(draft, "training.initialOutputs", earlier.output_names)
 
 
 def only_refines(draft: Draft) -> bool:
@@ -44,7 +53,7 @@ def only_refines(draft: Draft) -> bool:
     A new region needs features that the model lacks, which the small steps of fine-tuning are slow to form.
     """
     earlier = draft.get("training.initialOutputs")
-    adds_region = earlier and not set(draft.get("data.regions") or ()) <= set(earlier)
+    adds_region = earlier and None in match_names(list(draft.get("data.regions") or ()), earlier, label_name)
     return draft.get("model.initial") is not None and not adds_region
 
 
@@ -65,7 +74,8 @@ def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
     regions = plan.data.regions or brats_regions(sites)
     if not (plan.model.initial and plan.rounds.count and sites):
         return
-    if added := [name for name in regions if name not in (plan.training.initial_outputs or regions)]:
+    positions = match_names(list(regions), plan.training.initial_outputs or list(regions), label_name)
+    if added := [name for name, position in zip(regions, positions, strict=True) if position is None]:
         statement = f"this job also learns {show_names(added)}, unlike model.initial"
         yield Advice(statement, "to choose otherwise, set data.regions")
     if left_out := _labels_outside(regions, sites):

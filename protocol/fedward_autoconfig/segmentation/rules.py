@@ -129,6 +129,7 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
         fits = all(declares_labels(site, regions) for site in sites) if sites else not names_brats(draft)
     if draft.get("data.regions") is None and not (fits and add_new_labels(draft, regions, sites)):
         if not (fits or draft.only_evaluates):
+            keep_common_outputs(draft, earlier, sites)
             return False
         inherit_field(draft, "data.regions", regions)
         if regions is None and not all(are_brats):
@@ -137,8 +138,7 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
             inherit_field(draft, "data.labelValues", earlier.data.label_values)
     names = draft.get("data.regions") or BRATS_REGIONS
     has_same_outputs = set(names) == set(regions or BRATS_REGIONS)
-    if sites and not has_same_outputs:
-        keep_common_outputs(draft, earlier)
+    keep_common_outputs(draft, earlier, sites)
     if has_same_outputs or draft.only_evaluates:
         inherit_field(draft, "training.activation", earlier.training.activation or "sigmoid")
     # As in `choose_postprocessing`: with noise or frozen tensors, a job that trains cannot vote.

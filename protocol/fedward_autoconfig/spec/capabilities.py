@@ -161,6 +161,8 @@ class Capability(Enum):
     CLASS_LEVEL = Requirement((0, 12), Provider.BOTH, "a level for its classes", "data.classLevel")
     POSITIVE_SHARES = Requirement((0, 12), Provider.BOTH, "a threshold from the classes' shares", "data.positiveShares")
     COMPACT_FEATURES = Requirement((0, 12), Provider.TRAINER, "features that take less memory")
+    INITIAL_CHANNELS = Requirement((0, 12), Provider.BOTH, "channels that are kept by name", "training.initialChannels")
+    INITIAL_TARGETS = Requirement((0, 12), Provider.BOTH, "classes that are kept by name", "training.initialTargets")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""

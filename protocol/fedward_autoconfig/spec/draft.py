@@ -66,7 +66,9 @@ class Draft:
         starts_from_resnet: bool = False,
         kept: Iterable[str] = (),
         site_sizes: Iterable[SiteSize] = (),
+        earlier_scaling: Mapping[str, Any] | None = None,
     ) -> None:
+        self.earlier_scaling = earlier_scaling or {}
         self.site_sizes = tuple(site_sizes)
         self.kept = {check_field(field) for field in kept}
         self.starts_from_resnet = starts_from_resnet

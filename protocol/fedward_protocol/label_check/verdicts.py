@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean, median
 
+from fedward_protocol.initial_names import has_unnamed_classes, has_unnamed_regions
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, Cause, Estimate, Evidence
 from fedward_protocol.label_check.schedule import checks_labels, is_private
 from fedward_protocol.plan import Plan
@@ -172,14 +173,17 @@ def not_reported(plan: Plan) -> LabelJudgement:
     return LabelJudgement(NOT_REPORTED, f"The check for label errors has no result. {why}", remedy)
 
 
-def describe_cause(evidence: Evidence) -> str:
+def describe_cause(evidence: Evidence, plan: Plan | None = None) -> str:
     """Return a sentence about a labelling fault that a site has found in many patients, such as two swapped labels.
 
-    The result is empty if the site has found none.
+    The result is empty if the site has found none. With the `plan`, labels are not blamed for initial weights whose
+    outputs may be in another order.
     """
     if evidence.cause is None:
         return ""
     labels = " and ".join(evidence.swapped) if len(evidence.swapped) == 2 else "two labels"
+    if plan is not None and _may_be_swapped_outputs(evidence, plan):
+        return f"The model predicts {labels} the other way round, perhaps because model.initial has another order."
     return f"The labels look wrong: {_FAULTS[evidence.cause].format(labels=labels)}."
 
 
@@ -237,7 +241,24 @@ def _is_reference(evidence: Evidence) -> bool:
     return evidence.cause is None and has_learnt(evidence)
 
 
+def _may_be_swapped_outputs(evidence: Evidence, plan: Plan) -> bool:
+    """Return whether two labels look swapped to a model whose initial weights have outputs of an unknown order."""
+    is_unknown = has_unnamed_classes(plan) if evidence.is_of_classes else has_unnamed_regions(plan)
+    return is_unknown and evidence.cause is Cause.SWAPPED
+
+
+def _confirms_order(peer: Evidence, swapped: Sequence[str]) -> bool:
+    """Return whether the model finds both labels at a site, so that its outputs are in the job's order."""
+    if peer.is_of_classes:
+        return True
+    return bool(swapped) and all(label in peer.by_label and _is_found(peer.by_label[label]) for label in swapped)
+
+
 def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> LabelJudgement:
+    is_order_confirmed = any(_confirms_order(peer, own.swapped) for peer in peers.values())
+    if _may_be_swapped_outputs(own, plan) and not is_order_confirmed:
+        field = "training.initialTargets" if own.is_of_classes else "training.initialOutputs"
+        return LabelJudgement(MODEL_TOO_WEAK, describe_cause(own, plan), f"Name its outputs in {field}, and run again.")
     if own.cause is Cause.SWAPPED and not (peers or own.is_of_classes or plan.model.initial):
         # A model that fits no site may itself confuse two labels, as it does early in its training.
         doubt = "Either the model confuses them or they are swapped; Fedward cannot tell which."

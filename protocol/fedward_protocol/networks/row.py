@@ -72,7 +72,7 @@ class WholeBackbone:
 
     Attributes:
         class_name: The `PictureEncoder` in the row's module, which lies in `fedward_imaging.classification`. It takes
-            the number of channels, and has a `width`.
+            the number of channels, and has a `width` and the name of its `first_kernel`.
         learning_rate: The learning rate from pretrained weights.
         megabytes_per_picture: The memory that 224 × 224 pixels take in training, in single precision.
         smallest_side: The fewest pixels on a side that leave batch normalisation more than one value.
@@ -104,6 +104,8 @@ class BuiltInNetwork:
         has_frozen_blocks: Whether only a classifier's linear head and last blocks train. It also takes volumes.
         is_probe: Whether only a linear head for each pixel trains, with one step in a round on frozen features.
         is_transformer: Whether the network has attention layers that need a small learning rate from random weights.
+        has_fixed_channels: Whether a channel's position matters beyond the kernels that read it, so that trained
+            weights cannot follow the channels into another order.
         has_deep_supervision: Whether the argument `deep_supervision` adds the heads of `plan/deep_supervision.py`.
         has_instance_norm: Whether the network normalises each instance, unless its argument `norm_name` differs.
         takes_image_size: Whether the argument `img_size` must be the patch.
@@ -133,6 +135,7 @@ class BuiltInNetwork:
     tuning: Tuning | None = None
     is_probe: bool = False
     is_transformer: bool = False
+    has_fixed_channels: bool = False
     has_deep_supervision: bool = False
     has_instance_norm: bool = False
     takes_image_size: bool = False

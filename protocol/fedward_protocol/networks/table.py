@@ -67,6 +67,7 @@ _ROWS = (
         most_weights=25_000_000,
         slices=Slices(work_per_pixel=0),
         is_probe=True,
+        has_fixed_channels=True,
     ),
     BuiltInNetwork(name="AttentionUnet", stages=Stages(overhead=1.5, listed_in="channels", strides_in="strides")),
     BuiltInNetwork(name="BasicUNet", stages=Stages(filters=(32, 32, 64, 128, 256), listed_in="features")),
@@ -106,7 +107,7 @@ _ROWS = (
         is_transformer=True,
         takes_image_size=True,
     ),
-    BuiltInNetwork(name="VNet", stages=Stages(overhead=3.0, filters=(16, 32, 64, 128, 256))),
+    BuiltInNetwork(name="VNet", stages=Stages(overhead=3.0, filters=(16, 32, 64, 128, 256)), has_fixed_channels=True),
     BuiltInNetwork(
         name="DINOv2",
         task=CLASSIFICATION,
@@ -116,6 +117,7 @@ _ROWS = (
         packages=("timm",),
         most_weights=25_000_000,
         has_frozen_blocks=True,
+        has_fixed_channels=True,
         fedbn_refusal="DINOv2 has no batch normalisation, so FedBN does not apply; remove it, or set "
         "model.network.name to MobileNetV3",
     ),

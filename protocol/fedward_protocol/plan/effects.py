@@ -165,6 +165,8 @@ EFFECTS: Mapping[str, Effect] = {
     # Its probability may vary, but turning it on adds the patients who lack a channel.
     "training.channelDropout": Effect(Disclosure.NONE, SplitEffect.CASES),
     "training.initialOutputs": _FIXED,
+    "training.initialChannels": _FIXED,
+    "training.initialTargets": _FIXED,
     "training.largestComponent": Effect(Disclosure.IF_ON, prediction=True),
     "training.predictionChecks": Effect(Disclosure.IF_ON),
     "training.coarseProfile": Effect(Disclosure.IF_ON),

@@ -6,9 +6,11 @@ from typing import Annotated, Literal
 
 from pydantic import Field, model_validator
 
+from fedward_protocol.datasets.classes import MOST_TARGETS
 from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
 from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, RegionName, Voxels, is_unset
+from fedward_protocol.plan.data import Target
 from fedward_protocol.plan.schedules import Schedule, decay
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
@@ -328,10 +330,36 @@ class Training(Frozen):
             Field(
                 min_length=1,
                 max_length=MOST_REGIONS + 1,
-                description="What each output of model.initial stands for, if this job has other regions; the "
-                "regions that both have keep their weights. An automatic job fills this in",
+                description="What each output of model.initial stands for, in its order and with this job's names; "
+                "the regions that both have keep their weights. It is filled in for a model of the built-in task",
             ),
             AppliesTo(SEGMENTATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    initial_channels: (
+        Annotated[
+            tuple[Annotated[str, Field(max_length=32)], ...],
+            Field(
+                min_length=1,
+                max_length=16,
+                description="The channels of model.initial, in its order and with this job's names; those that both "
+                "have keep their weights. It is filled in for a model of the built-in task with other channels",
+            ),
+            AppliesTo(bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    initial_targets: (
+        Annotated[
+            tuple[Target, ...],
+            Field(
+                min_length=1,
+                max_length=MOST_TARGETS,
+                description="The targets and classes of model.initial, in its order and with this job's names; those "
+                "that both have keep their weights. It is filled in for a model of the built-in task with other ones",
+            ),
+            AppliesTo(CLASSIFICATION, bundles=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

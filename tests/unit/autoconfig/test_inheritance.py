@@ -111,11 +111,12 @@ def test_a_setting_that_contradicts_the_model_wins_with_a_warning(given, warning
     assert found.endswith("so the scores are not those of that model")
 
 
-def test_channels_in_another_order_keep_their_scaling_and_get_a_warning():
+def test_channels_in_another_order_keep_their_scaling_and_their_weights():
     both = site(channels=("ct", "pet"))
-    plan, (warning,) = planned(both, trained(both), data={"modalities": ["PET", "CT"]})
+    plan, warnings = planned(both, trained(both), data={"modalities": ["PET", "CT"]})
     assert [each.method for each in plan.training.normalization] == ["zscore", "window"]
-    assert warning.startswith('data.modalities is ["pet", "ct"], but model.initial has ["ct", "pet"]')
+    assert plan.training.initial_channels == ("ct", "pet")
+    assert warnings == []
 
 
 def test_only_a_job_that_trains_brings_weights_to_other_channels_and_labels():
@@ -127,7 +128,8 @@ def test_only_a_job_that_trains_brings_weights_to_other_channels_and_labels():
     assert (plan.data.modalities, list(plan.data.regions)) == (("mri",), ["kidney"])
     unmirrored = earlier.plan.model.network.model_copy(update={"args": {"slice_axis": 2, "logit_scale": 4}})
     assert (plan.model.network, plan.training.largest_component) == (unmirrored, None)
-    assert [each.split()[0] for each in warnings] == ["data.modalities", "data.regions"]
+    assert [each.split()[0] for each in warnings] == ["data.modalities", "model.initial"]
+    assert "has no weights for kidney" in warnings[1]
     with pytest.raises(UnresolvableError, match="north has no channel ct"):
         planned(kidneys, earlier, rounds=SCORES)
 
@@ -173,9 +175,10 @@ def test_a_network_for_pictures_can_be_trained_on_slices():
 
 
 def test_weights_of_unknown_preparation_or_without_their_local_layers_get_a_warning():
-    _, (unknown,) = planned(VOLUMES, model={"initial": {"job": "gone"}})
+    _, (outputs, unknown) = planned(VOLUMES, model={"initial": {"job": "gone"}})
     _, (incomplete,) = planned(VOLUMES, trained(VOLUMES, model={"local": ["output_block.*"]}), rounds=SCORES)
 
+    assert outputs.startswith("the outputs of model.initial are unknown")
     assert unknown.startswith("the preprocessing of model.initial is unknown")
     assert incomplete.startswith("model.initial lacks the trained values of output_block.*")
 

@@ -8,8 +8,8 @@ from tests.unit.node.factories import make_plan
 
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
 from fedward_protocol.label_check.schedule import complete_round, sample_round
-from fedward_protocol.label_check.verdicts import after_absence, judge
-from fedward_protocol.plan import Evaluation
+from fedward_protocol.label_check.verdicts import after_absence, describe_cause, judge
+from fedward_protocol.plan import Evaluation, Model, Network, Training
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -161,3 +161,21 @@ def test_a_sample_that_is_a_sites_only_check_is_compared_with_whole_sites_and_na
     verdicts = judge({"small": site(is_complete=True), "large": site(0.3)}, plan)
     assert verdicts["large"].code == "DisagreementUnexplained"
     assert ["Only a sample" in each.statement for each in verdicts.values()] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("outputs", "peers", "code"),
+    [
+        (None, {}, "ModelTooWeak"),
+        (None, {"b": drawing(et=0.9)}, "ModelTooWeak"),
+        (None, {"b": drawing(wt=0.9, tc=0.9)}, "LabelsSwapped"),
+        (("wt", "tc", "et"), {}, "LabelsSwapped"),
+    ],
+)
+def test_labels_are_not_blamed_for_initial_weights_whose_outputs_have_an_unknown_order(outputs, peers, code):
+    changes = {"model": Model(network=Network(), initial="0" * 64), "training": Training(initial_outputs=outputs)}
+    plan = make_plan().model_copy(update=changes)
+    evidence = site(0.1, cause=Cause.SWAPPED, swapped=("wt", "tc"))
+
+    assert judge({"a": evidence, **peers}, plan)["a"].code == code
+    assert ("look wrong" in describe_cause(evidence, plan)) == (outputs is not None)

@@ -348,7 +348,7 @@ spec:
                     items:
                       type: object
                       description: A column that the model predicts.
-                      required:
+                      required: &id001
                       - name
                       properties:
                         name:
@@ -777,14 +777,58 @@ spec:
                     maximum: 0.5
                   initialOutputs:
                     type: array
-                    description: 'What each output of model.initial stands for, if this job has other regions; the regions
-                      that both have keep their weights. An automatic job fills this in. Task: segmentation. Your own MONAI
-                      bundle ignores it'
+                    description: 'What each output of model.initial stands for, in its order and with this job''s names; the
+                      regions that both have keep their weights. It is filled in for a model of the built-in task. Task: segmentation.
+                      Your own MONAI bundle ignores it'
                     minItems: 1
                     maxItems: 513
                     items:
                       type: string
                       pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
+                  initialChannels:
+                    type: array
+                    description: The channels of model.initial, in its order and with this job's names; those that both have
+                      keep their weights. It is filled in for a model of the built-in task with other channels. Your own MONAI
+                      bundle ignores it
+                    minItems: 1
+                    maxItems: 16
+                    items:
+                      type: string
+                      maxLength: 32
+                  initialTargets:
+                    type: array
+                    description: 'The targets and classes of model.initial, in its order and with this job''s names; those
+                      that both have keep their weights. It is filled in for a model of the built-in task with other ones.
+                      Task: classification. Your own MONAI bundle ignores it'
+                    minItems: 1
+                    maxItems: 32
+                    items:
+                      type: object
+                      description: A column that the model predicts.
+                      required: *id001
+                      properties:
+                        name:
+                          type: string
+                          description: A column of labels.csv
+                          minLength: 1
+                          maxLength: 64
+                        classes:
+                          type: array
+                          description: 'Its values; of two, the second is the positive one. If left out, model.auto lists
+                            those of all sites. Task: classification'
+                          minItems: 2
+                          maxItems: 64
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                        threshold:
+                          type: number
+                          description: 'Of two classes, the probability from which the second is predicted. If left out, data.positiveShares
+                            or else the validation patients decide; a job that only evaluates has that of model.initial. Task:
+                            classification'
+                          minimum: 0
+                          maximum: 1
                   warmupSteps:
                     type: integer
                     description: Steps at the start of each round in which the learning rate rises
@@ -1962,24 +2006,27 @@ spec:
             == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.channelDropout) == has(oldSelf.spec.training.channelDropout)
             && (!has(self.spec.training.channelDropout) || self.spec.training.channelDropout == oldSelf.spec.training.channelDropout))
             && (has(self.spec.training.initialOutputs) == has(oldSelf.spec.training.initialOutputs) && (!has(self.spec.training.initialOutputs)
-            || self.spec.training.initialOutputs == oldSelf.spec.training.initialOutputs)) && (has(self.spec.training.warmupSteps)
-            == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
-            == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent)
-            && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))
-            && (has(self.spec.training.updateRms) == has(oldSelf.spec.training.updateRms) && (!has(self.spec.training.updateRms)
-            || self.spec.training.updateRms == oldSelf.spec.training.updateRms)) && (has(self.spec.training.fitWindows) ==
-            has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows) || self.spec.training.fitWindows
-            == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks) == has(oldSelf.spec.training.predictionChecks)
-            && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks == oldSelf.spec.training.predictionChecks))
-            && (has(self.spec.training.coarseProfile) == has(oldSelf.spec.training.coarseProfile) && (!has(self.spec.training.coarseProfile)
-            || self.spec.training.coarseProfile == oldSelf.spec.training.coarseProfile)) && (has(self.spec.training.penalties)
-            == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties) || self.spec.training.penalties
-            == oldSelf.spec.training.penalties)) && (has(self.spec.training.imageSizeRange) == has(oldSelf.spec.training.imageSizeRange)
-            && (!has(self.spec.training.imageSizeRange) || self.spec.training.imageSizeRange == oldSelf.spec.training.imageSizeRange))))
-            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
-            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
-            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
-            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            || self.spec.training.initialOutputs == oldSelf.spec.training.initialOutputs)) && (has(self.spec.training.initialChannels)
+            == has(oldSelf.spec.training.initialChannels) && (!has(self.spec.training.initialChannels) || self.spec.training.initialChannels
+            == oldSelf.spec.training.initialChannels)) && (has(self.spec.training.initialTargets) == has(oldSelf.spec.training.initialTargets)
+            && (!has(self.spec.training.initialTargets) || self.spec.training.initialTargets == oldSelf.spec.training.initialTargets))
+            && (has(self.spec.training.warmupSteps) == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps)
+            || self.spec.training.warmupSteps == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent)
+            == has(oldSelf.spec.training.largestComponent) && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent
+            == oldSelf.spec.training.largestComponent)) && (has(self.spec.training.updateRms) == has(oldSelf.spec.training.updateRms)
+            && (!has(self.spec.training.updateRms) || self.spec.training.updateRms == oldSelf.spec.training.updateRms)) &&
+            (has(self.spec.training.fitWindows) == has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows)
+            || self.spec.training.fitWindows == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks)
+            == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks
+            == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.coarseProfile) == has(oldSelf.spec.training.coarseProfile)
+            && (!has(self.spec.training.coarseProfile) || self.spec.training.coarseProfile == oldSelf.spec.training.coarseProfile))
+            && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties)
+            || self.spec.training.penalties == oldSelf.spec.training.penalties)) && (has(self.spec.training.imageSizeRange)
+            == has(oldSelf.spec.training.imageSizeRange) && (!has(self.spec.training.imageSizeRange) || self.spec.training.imageSizeRange
+            == oldSelf.spec.training.imageSizeRange)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
+            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
+            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
+            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
             && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
             == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
             && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline

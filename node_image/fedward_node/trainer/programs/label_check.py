@@ -99,7 +99,7 @@ class LabelCheck:
             _log.warning("the round ended before the labels were checked; the job may need a longer deadline")
             return None
         if evidence.cause is not None:
-            _log.warning("%s", describe_cause(evidence))
+            _log.warning("%s", describe_cause(evidence, self._plan))
         return Findings(
             plan_digest=self._plan.digest().hex(),
             round=model_round,

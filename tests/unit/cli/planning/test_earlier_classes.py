@@ -42,12 +42,10 @@ def test_classes_that_are_left_out_are_those_of_the_earlier_model(weights):
     assert classes_after(weights, "Diagnosis", 0) == CLASSES
 
 
-@pytest.mark.parametrize(
-    ("target", "rounds"), [("diagnosis=benign,malignant", 0), ("diagnosis=benign,malignant", 20), ("grade", 0)]
-)
-def test_a_job_that_would_misread_the_earlier_model_is_refused(weights, target, rounds):
+@pytest.mark.parametrize("target", ["diagnosis=benign,malignant", "grade"])
+def test_an_evaluation_that_would_misread_the_earlier_model_is_refused(weights, target):
     with pytest.raises(InputError, match=r"predicts diagnosis: malignant or benign \(positive\)"):
-        classes_after(weights, target, rounds)
+        classes_after(weights, target, 0)
 
 
 def test_a_job_that_trains_may_have_another_target(weights):

@@ -57,6 +57,8 @@ OTHER_VALUES = {
     f"{PRIVATE}.delta": 0.1,
     f"{PRIVATE}.sharedNoise.colludingSites": 2,
     "training.initialOutputs": ["liver"],
+    "training.initialChannels": ["ct"],
+    "training.initialTargets": [{"name": "grade", "classes": ["low", "high"]}],
     "training.largestComponent": ["wt"],
     "training.predictionChecks": True,
     "training.coarseProfile": True,

@@ -1,0 +1,167 @@
+"""Name the outputs, channels and classes of `model.initial` in a job, so that its weights load by name.
+
+The warnings say what a job cannot keep of these weights, and which order it assumes if their names are unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+
+from fedward_autoconfig.inputs.channels import RGB
+from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.draft import Draft, show_names
+from fedward_autoconfig.spec.earlier import EarlierModel, inherit_field, outputs
+from fedward_protocol.advice import Advice
+from fedward_protocol.classifier import has_exact_head, show_target
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.initial_names import BACKGROUND, has_unnamed_classes, has_unnamed_regions, match_names
+from fedward_protocol.plan import Plan, Target
+
+_NAMING_FIELDS = {
+    "training.initialOutputs": "initial_outputs",
+    "training.initialChannels": "initial_channels",
+    "training.initialTargets": "initial_targets",
+}
+
+
+def name_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> None:
+    """Set `training.initialChannels` if the job has some of the earlier model's channels, but not in their places."""
+    if earlier.model.network_row.has_fixed_channels or not draft.can_use(Capability.INITIAL_CHANNELS):
+        return
+    known = [channel_name(name) for name in earlier.data.modalities]
+    channels = [channel_name(name) for name in draft.get("data.modalities") or ()]
+    if channels == known:
+        return
+    if not channels:  # the rules choose them later, from those of the sites
+        channels = [channel_name(channel.name) for site in sites for channel in site.channels]
+    if set(channels) & set(known):
+        inherit_field(draft, "training.initialChannels", earlier.data.modalities)
+
+
+def name_targets(draft: Draft, earlier: Plan) -> None:
+    """Set `training.initialTargets` if the job has other targets or classes than the earlier model."""
+    known = earlier.data.targets or ()
+    targets = [Target.model_validate(target) for target in draft.get("data.targets") or ()]
+    if outputs(targets) != outputs(known) and draft.can_use(Capability.INITIAL_TARGETS):
+        named = [Target(name=target.name, classes=target.classes) for target in known]
+        inherit_field(draft, "training.initialTargets", named)
+
+
+def without_later_names(plan: Plan, begun: Plan, inherited: Collection[str]) -> Plan:
+    """Return `plan` without the `inherited` names that an earlier release left out of the stored plan `begun`."""
+    training = plan.training
+    for field, attribute in _NAMING_FIELDS.items():
+        if field in inherited and begun.value_of(field) is None:
+            training = training.model_copy(update={attribute: None})
+    return plan.model_copy(update={"training": training})
+
+
+def keeps_all_channels(plan: Plan) -> bool:
+    """Return whether a job loads the channels of `model.initial` by name, and reads each of them."""
+    earlier = plan.training.initial_channels
+    return earlier is not None and None not in match_names(earlier, plan.data.modalities, channel_name)
+
+
+def initial_region_cautions(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
+    """Yield the warnings about what a segmentation makes of the outputs of `model.initial`."""
+    is_known = earlier is not None and earlier.plan.model.is_built_in
+    if has_unnamed_regions(plan) and not is_known:
+        yield Advice(
+            f"the outputs of model.initial are unknown, and are assumed to be {_as_list(plan.output_names)}",
+            f"name them in their order in training.initialOutputs{_by_label_value(plan)}",
+        )
+    yield from _lost_regions(plan)
+
+
+def initial_class_cautions(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
+    """Yield the warnings about what a classifier makes of the head of `model.initial`."""
+    if has_unnamed_classes(plan) and earlier is None:
+        assumed = ", and ".join(map(show_target, plan.data.targets or ()))
+        yield Advice(
+            f"the classes of model.initial are unknown, and are assumed to be {assumed}",
+            "list its targets and classes in training.initialTargets",
+        )
+    yield from _lost_classes(plan)
+    yield from _forgotten_sites(plan, earlier)
+
+
+def assumed_channels(plan: Plan) -> Iterator[str]:
+    """Yield the order of channels that the rules have chosen for weights of unknown origin, if there are several."""
+    channels = plan.data.modalities
+    has_order = len(channels) > 1 and [channel_name(name) for name in channels] != RGB
+    if has_order and plan.training.initial_channels is None:
+        yield Advice(
+            f"the channels of model.initial are unknown, and are assumed to be {_as_list(channels)}",
+            "list them in their order in data.modalities",
+        )
+
+
+def _by_label_value(plan: Plan) -> str:
+    """Return an example of `training.initialOutputs` in the order that most other software uses, if that is known."""
+    if not plan.data.label_values or BACKGROUND not in plan.output_names:
+        return ""
+    regions = [each.region for each in sorted(plan.data.label_values, key=lambda each: each.value)]
+    return f", such as {_as_list([BACKGROUND, *regions])} if they follow the label values"
+
+
+def _lost_regions(plan: Plan) -> Iterator[str]:
+    """Yield a warning if a job drops regions of `model.initial`, which may only have got other names."""
+    earlier = plan.training.initial_outputs or ()
+    lost = _unmatched(earlier, (BACKGROUND, *plan.data.region_names), label_name)
+    if not lost:
+        return
+    statement = f"model.initial also segments {show_names(lost)}, which this job drops"
+    new = _unmatched(plan.data.region_names, earlier, label_name)
+    if not new:
+        yield statement
+        return
+    renamed = [new[0] if name == lost[0] else name for name in earlier]
+    yield Advice(
+        f"{statement}, and has no weights for {show_names(new)}",
+        f"if {lost[0]} was renamed to {new[0]}, set training.initialOutputs to {_as_list(renamed)}",
+    )
+
+
+def _lost_classes(plan: Plan) -> Iterator[str]:
+    """Yield a warning for each target of `model.initial` that the job drops, or of which it drops classes."""
+    earlier = plan.training.initial_targets or ()
+    targets = plan.data.targets or ()
+    positions = match_names([each.name for each in earlier], [each.name for each in targets], class_name)
+    for target, position in zip(earlier, positions, strict=True):
+        kept = () if position is None else targets[position].classes or ()
+        if lost := _unmatched(target.classes or (), kept, class_name):
+            yield Advice(
+                f"model.initial also predicts {show_names(lost)} as {target.name}, which this job drops",
+                "if only a name has changed, list its targets and classes with the new names in "
+                "training.initialTargets",
+            )
+
+
+def _forgotten_sites(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
+    """Yield a warning if a linear head is fitted without sites that have trained `model.initial`.
+
+    The fit is convex, so its result depends only on this job's patients.
+    """
+    if not (has_exact_head(plan) and plan.rounds.count):
+        return
+    lineage = earlier.plan.lineage if earlier else ()
+    absent = [site for site in lineage[0].sites if site not in plan.training_sites] if lineage else []
+    if lineage and not absent:
+        return
+    whom = show_names(absent) if absent else "any other site"
+    yield Advice(
+        f"a linear head is fitted anew to this job's sites, so it forgets what model.initial has learnt at {whom}",
+        "to keep that, let the earlier sites train in this job too",
+    )
+
+
+def _unmatched(names: Sequence[str], others: Sequence[str], spelling: Callable[[str], str]) -> list[str]:
+    positions = match_names(names, others, spelling)
+    return [name for name, position in zip(names, positions, strict=True) if position is None]
+
+
+def _as_list(names: Sequence[str]) -> str:
+    return f"[{', '.join(names)}]"

@@ -1,0 +1,148 @@
+"""A job names the outputs, channels and classes of the model that it starts from, and says what it cannot keep."""
+
+import numpy as np
+import pytest
+from scipy.special import softmax
+from tests.unit.autoconfig.classification import factories as classifiers
+from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, site
+
+from fedward.initial import load_initial
+from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.initial_weights import without_later_names
+from fedward_imaging.classification import exact_fit, head
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.cautions import cautions
+from fedward_operator.hub.planning import UnresolvableError, configured, given_fields, resolve
+from fedward_protocol.classifier import logit_counts
+from fedward_protocol.plan import Model, Script
+from fedward_protocol.tensors import write_tensors
+
+ORGANS = site(labels=("liver", "kidney"), channels=("t1n", "t2w"))
+DIGEST = "0" * 64
+
+
+def continued(earlier, *sites, versions=(), names=None, **given):
+    """Return the plan and the warnings of an automatic job that starts from weights. `earlier` is their plan."""
+    statistics = dict(zip(names, sites, strict=True)) if names else named(sites)
+    spec = job_spec(sites, **given) | {"sites": {"names": list(statistics)}}
+    initial = {"persistentVolumeClaim": {"claimName": "models", "path": "model.pt"}, "sha256": DIGEST}
+    spec["model"] = spec.get("model", {}) | {"auto": {"effort": "quick"}, "initial": initial}
+    metadata = {"name": "second", "namespace": "research", "uid": "0123456789"}
+    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
+    asked = FederatedJob.model_validate(document)
+    model = earlier and EarlierModel(earlier)
+    job, _ = configured(asked, statistics, has_gpu=False, versions=versions, earlier=model)
+    labels = {name: {} for name in statistics}
+    plan = resolve(job, labels, None, "example.org", DIGEST, earlier.lineage if earlier else ())
+    return plan, "\n".join(cautions(given_fields(asked.spec), plan, model, sites))
+
+
+@pytest.mark.parametrize("labels", [("kidney", "liver"), ("liver",), ("liver", "renal"), ("Liver", "cyst", "spleen")])
+def test_the_earlier_outputs_are_named_whatever_the_labels_are(labels):
+    plan, warnings = continued(plan_for(ORGANS), site(labels=labels, channels=("t1n", "t2w")))
+
+    assert plan.training.initial_outputs == ("background", "kidney", "liver")
+    assert ("also segments kidney," in warnings) == ("kidney" not in labels)
+    assert "assumed" not in warnings
+
+
+def test_the_advice_for_a_renamed_label_removes_the_warning():
+    renamed = site(labels=("liver", "renal"), channels=("t1n", "t2w"))
+    assert "initialOutputs to [background, renal, liver]" in continued(plan_for(ORGANS), renamed)[1]
+
+    training = {"initialOutputs": ["background", "renal", "liver"]}
+    assert "renal" not in continued(plan_for(ORGANS), renamed, training=training)[1]
+
+
+def test_a_single_region_keeps_its_weights_under_another_name():
+    plan, warnings = continued(plan_for(site(labels=("lesion",))), site(labels=("tumour",)))
+
+    assert plan.training.initial_outputs is None
+    assert "data.regions" in warnings
+
+
+def test_weights_from_elsewhere_get_a_warning_with_the_assumed_orders_until_they_are_named():
+    _, warnings = continued(None, ORGANS)
+    assert "assumed to be [background, kidney, liver]" in warnings
+    assert "such as [background, liver, kidney]" in warnings
+    assert "assumed to be [t1n, t2w]" in warnings
+
+    names = {"training": {"initialOutputs": ["background", "liver", "kidney"]}, "data": {"modalities": ["t2w", "t1n"]}}
+    assert "assumed" not in continued(None, ORGANS, **names)[1]
+
+
+@pytest.mark.parametrize(("versions", "channels"), [((), ("ct",)), (("0.11.0",), None)])
+def test_a_channel_keeps_its_weights_and_its_window_beside_a_new_one(versions, channels):
+    earlier = plan_for(site(channels=(channel("ct", hounsfield=True, lower=-100, upper=200),)))
+    later = site(channels=(channel("pet"), channel("ct", hounsfield=True, lower=-900, upper=900)))
+
+    plan, warnings = continued(earlier, later, versions=versions, data={"modalities": ["pet", "ct"]})
+
+    assert plan.training.initial_channels == channels
+    assert plan.training.normalization[1] == earlier.training.normalization[0]
+    assert ("must first adapt" in warnings) == (channels is None)
+
+
+def test_a_job_that_an_earlier_release_began_is_resumed_without_the_names():
+    plan, _ = continued(plan_for(ORGANS), ORGANS)
+    begun = plan.model_copy(update={"training": plan.training.model_copy(update={"initial_outputs": None})})
+
+    assert without_later_names(plan, begun, ["training.initialOutputs"]) == begun
+    assert without_later_names(plan, begun, []) == plan
+    assert without_later_names(plan, plan, ["training.initialOutputs"]) == plan
+
+
+@pytest.mark.parametrize(("channels", "is_warned"), [(("t2w", "t1n"), True), (("t1n", "t2w"), False)])
+def test_the_hub_warns_a_program_of_channels_in_another_order(channels, is_warned):
+    plan = plan_for(ORGANS).model_copy(update={"model": Model(script=Script(files={"train.py": "pass"}))})
+
+    assert bool(cautions({}, plan, None, [ORGANS, site(channels=channels)])) == is_warned
+
+
+def targets(*classes):
+    return {"targets": [{"name": "diagnosis", "classes": classes}]}
+
+
+@pytest.mark.parametrize(("names", "forgotten"), [(["west"], "north"), (["north", "west"], None)])
+def test_a_linear_head_is_warned_of_the_sites_that_it_forgets(names, forgotten):
+    hospital = classifiers.hospital()
+
+    _, warnings = continued(classifiers.plan_for(hospital), *[hospital] * len(names), names=names)
+
+    assert ("fitted anew" in warnings) == (forgotten is not None)
+    assert ("learnt at north" in warnings) == (forgotten is not None)
+
+
+def probabilities(tensors, classes):
+    logits = tensors[head.WEIGHT] @ [0.3, -1, 2, 0.5] + tensors[head.BIAS]
+    return dict(zip(classes, softmax([0, *logits] if len(classes) == 2 else logits), strict=True))
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("ab", "ba"), ("abc", "cab"), ("ab", "cba"), ("abc", "ca"), ("abc", "bcd")],
+)
+def test_classes_keep_their_odds_if_others_are_added_dropped_or_reordered(tmp_path, before, after):
+    hospital = classifiers.hospital(*"abcd")
+    earlier = classifiers.plan_for(hospital, data=targets(*before))
+    plan, _ = continued(earlier, hospital, data=targets(*after))
+    trained, first = (exact_fit.first_tensors(4, *logit_counts(each.data)) for each in (earlier, plan))
+    random = np.random.default_rng(0)
+    for name in (head.WEIGHT, head.BIAS):
+        trained[name][...] = random.normal(size=trained[name].shape)
+    write_tensors(tmp_path / "model.safetensors", trained)
+
+    assert load_initial(first, tmp_path / "model.safetensors", plan.model_dump(mode="json", by_alias=True)) == []
+
+    old, new = probabilities(trained, before), probabilities(first, after)
+    one, other, *_ = sorted(set(before) & set(after))
+    assert new[one] / new[other] == pytest.approx(old[one] / old[other], rel=1e-4)
+    assert max(new, key=new.get) in before
+
+
+def test_classes_in_another_order_are_refused_if_a_site_is_too_old_to_name_them():
+    hospital = classifiers.hospital()
+    earlier = classifiers.plan_for(hospital, data=targets("benign", "malignant"))
+
+    with pytest.raises(UnresolvableError, match="would misread"):
+        continued(earlier, hospital, versions=["0.11.0"], data=targets("malignant", "benign"))
