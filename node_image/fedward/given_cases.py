@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward.declarations import Declarations, Declared, paths_in
 from fedward_protocol.datasets.enrolment import Candidate
+from fedward_protocol.datasets.file_digests import FileDigests
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 
 _MAX_NAMED_CASES = 100_000
@@ -90,6 +93,25 @@ def with_all_names(
         yield replace(candidate, aliases=aliases, scans=tuple(scans.pop(candidate.patient, ())))
 
 
+def with_contents(candidates: Iterable[Candidate], store: Path) -> list[Candidate]:
+    """Return the candidates with a digest of their files' bytes, because only the program can decode them.
+
+    `store` remembers the files' digests for the program's next start. The files of an unusable case are not read.
+    """
+    digests = FileDigests(store)
+    found = []
+    for candidate in candidates:
+        content = ""
+        files = list(filter(os.path.isfile, candidate.files))
+        # A folder among the files could change unnoticed.
+        if candidate.is_usable and files and len(files) == len(candidate.files):
+            with suppress(OSError):
+                content = hashlib.sha256(b"".join(map(digests.of, files))).hexdigest()
+        found.append(replace(candidate, content=content))
+    digests.save(is_complete=False)
+    return found
+
+
 def are_positions(patients: Sequence[str]) -> bool:
     """Return whether the patients' names are just their positions in the list: "0", "1", "2" and so on.
 
@@ -129,7 +151,7 @@ def _candidate(files: Sequence[Path], patient: str, data: Path) -> Candidate:
         return Candidate(patient, patient, "unused")
     relative = Path(os.path.relpath(files[0], data))
     name = relative.as_posix()
-    # Only the program can read its files, so size and time stand for their content.
+    # Cohorts up to 0.11 have only size and time. `with_contents` adds what decides in later ones.
     versions = [(status.st_size, status.st_mtime_ns) for status in (path.stat() for path in files if path.exists())]
     label = f"{name} {versions[1:]}" if versions[1:] else ""
     aliases = tuple(_names_in(relative))

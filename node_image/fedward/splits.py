@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from fedward.declarations import Declarations
-from fedward.given_cases import GivenCase, groups_of, recognise, with_all_names
+from fedward.given_cases import GivenCase, groups_of, recognise, with_all_names, with_contents
 from fedward.job_file import Job
 from fedward.withdrawals import check_enforced, match_withdrawals
 from fedward_protocol.datasets.cohort import Part
-from fedward_protocol.datasets.enrolment import Candidate, Enrolment
+from fedward_protocol.datasets.enrolment import Candidate, CohortFolder, Enrolment
+from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.datasets.pools import is_pool
@@ -137,6 +138,8 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     allowed = _are_allowed(given, parts, has_cohort=members > 0, has_program_names=is_earlier)
     candidates = _candidates(given, parts, allowed)
     searchable = list(with_all_names(candidates.values(), given, declarations))
+    if CohortFolder.of_dataset(job.data):
+        searchable = with_contents(searchable, job.state / FILE_DIGESTS)
     placed = dict(zip(candidates, enrolment.place(searchable, withdrawals), strict=True))
     if set(placed.values()) == {"unused"}:
         detail = (

@@ -82,6 +82,8 @@ class Site:
     """The round of the model on which `metrics` were measured."""
     scored_round: int | None = None
     """The round of the last model for which the site released a score."""
+    validation_revision: int | None = None
+    """How often the site's validation cases had changed before its last score; None until it has sent one."""
 
     @property
     def reason_gone(self) -> Reason | None:

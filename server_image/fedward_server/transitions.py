@@ -119,7 +119,9 @@ def _dismiss(state: JobState, name: str) -> JobState:
 
     The update is kept if its round has already closed and is being aggregated.
     """
-    state = _with_site(state, name, Site(cases=state.sites[name].cases, is_dismissed=True))
+    site = state.sites[name]
+    dismissed = Site(cases=site.cases, is_dismissed=True, validation_revision=site.validation_revision)
+    state = _with_site(state, name, dismissed)
     evaluations = {site: evaluation for site, evaluation in state.evaluations.items() if site != name}
     if state.closed is not None:
         return replace(state, evaluations=evaluations)
@@ -341,9 +343,9 @@ def _with_selection(state: JobState, selection: Selection) -> JobState:
 
 
 def _restart_selection(state: JobState) -> JobState:
-    """Restart the selection of the best model, because a site has begun or ceased to send its scores.
+    """Restart the selection of the best model, because the scores so far cannot be compared with the next ones.
 
-    Scores with and without that site's patients cannot be compared.
+    That is so if a site has begun or ceased to send its scores, or if its validation cases have changed.
     """
     unselected = _with_selection(state, state.selection.without_scores(state.plan))
     return replace(unselected, best_thresholds={}, held_out={}, scores={}, evaluated_round=None, validated_round=None)
@@ -392,6 +394,11 @@ def _score(
 
 def _take_report(state: JobState, name: str, report: Evaluated, model_round: int) -> JobState:
     """Store one site's validation of a model."""
+    if has_score(report):
+        revision = pb.Summaries.FromString(report.summaries).validation_revision
+        if state.sites[name].validation_revision not in (None, revision):
+            state = _restart_selection(state)
+        state = _with_site(state, name, replace(state.sites[name], validation_revision=revision))
     if report.metrics:
         withholds = WITHHELD in report.metrics
         withheld_before = WITHHELD in state.sites[name].metrics

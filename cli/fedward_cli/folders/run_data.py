@@ -12,8 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.records import Record, parse, write_record
+from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
 
 if TYPE_CHECKING:
     from fedward_cli.data.changes import DataFiles
@@ -48,23 +51,37 @@ class UsedData:
         return self.folder == other.folder or self.is_same_as(other)
 
 
-def used_data(run: Folder, site: str, folder: Path, pooled_site: str = "") -> UsedData:
-    """Return the data that a run has used at a site, or at one of the sites that are pooled there.
+def used_data(run: Folder, site: str, folder: Path) -> UsedData:
+    """Return the data that a run has used at a site, whose folder is `folder`.
 
     Raises:
         InputError: The run's record is damaged.
     """
-    path = _start_path(run, site)
-    start = parse(_Start, path.read_bytes(), str(path)) if path.exists() else _Start(digest="", pooled={})
-    digests = {start.pooled.get(pooled_site, "")} if pooled_site else {start.digest, stored_digest(run, site)}
-    return UsedData(folder, frozenset(digests - {""}))
+    return _used(folder, _read_start(run, site).digest, stored_digest(run, site))
 
 
-def present_data(folder: Path) -> UsedData:
-    """Return the data that a run would use if it began now."""
+def used_datasets(run: Folder, site: str, folder: Path) -> dict[str, UsedData]:
+    """Return the data of each site that is pooled at a run's site, or else of that site itself, by the site's name."""
+    digests = _read_start(run, site).pooled
+    pooled = {name: _used(path, digests.get(name, "")) for name, path in pooled_folders(folder).items()}
+    return pooled or {site: used_data(run, site, folder)}
+
+
+def training_data(run: Folder, plan: Plan) -> dict[str, UsedData]:
+    """Return the data of a run's training sites and of the sites in its pools, by name; none on a cluster."""
+    datasets: dict[str, UsedData] = {}
+    for site, folder in data_folders_of(run).items():
+        if not plan.is_external(site):
+            datasets |= used_datasets(run, site, folder)
+    return datasets
+
+
+def has_data_of(run: Folder, site: str, folder: Path) -> bool:
+    """Return whether a folder now holds exactly the data that a run has used at a site."""
     from fedward_cli.data.changes import DataFiles
 
-    return UsedData(folder, frozenset({DataFiles(folder).digest()} - {""}))
+    digest = stored_digest(run, site)
+    return bool(digest) and DataFiles(folder, run.out).are_same_as(digest)
 
 
 def record_start(run: Folder, site: str, files: DataFiles) -> None:
@@ -88,6 +105,15 @@ def digests_folder(run: Folder) -> Path:
 def digest_path(run: Folder, site: str) -> Path:
     """Return the file of `stored_digest`."""
     return digests_folder(run) / site
+
+
+def _used(folder: Path, *digests: str) -> UsedData:
+    return UsedData(folder, frozenset(filter(None, digests)))
+
+
+def _read_start(run: Folder, site: str) -> _Start:
+    path = _start_path(run, site)
+    return parse(_Start, path.read_bytes(), str(path)) if path.exists() else _Start(digest="", pooled={})
 
 
 def _start_path(run: Folder, site: str) -> Path:

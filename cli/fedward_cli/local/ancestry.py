@@ -14,6 +14,7 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import as_used, with_pooled_folders
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_data import has_data_of
 from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.local.cohorts import earlier_runs, key_file
 from fedward_node.gateway.storage.cohorts import CohortStore
@@ -78,6 +79,10 @@ def _cohorts_in(
 ) -> Iterator[tuple[CohortRecord, Cohort]]:
     """Yield the records and cohorts of one site of an earlier run, ready to be stored in a new run."""
     folders = data_folders_of(run)
+    for name, folder in folders.items():
+        if folder != data and has_data_of(run, name, data):
+            # The data have been moved or copied.
+            folders[name] = data
     site = _site_with(folders, site, data)
     store = CohortStore(run.gateway(site))
     for record in store.records():
@@ -101,7 +106,7 @@ def _site_with(folders: Mapping[str, Path], site: str, data: Path) -> str:
     for name, folder in folders.items():
         if data in with_pooled_folders(folder):
             return name
-    # The data may have moved, and their scans are still recognised.
+    # The data may have moved and changed, and their scans are still recognised.
     return site
 
 

@@ -7,10 +7,9 @@ import uuid
 from collections.abc import Mapping
 from pathlib import Path
 
-from fedward_cli.data.changes import DataFiles
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, plan_fields
-from fedward_cli.folders.run_data import stored_digest
+from fedward_cli.folders.run_data import has_data_of
 from fedward_cli.folders.trained_model import after_move
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, parse, write_record
@@ -102,7 +101,7 @@ def _replaced_folders(folder: Folder, last: _AttemptRecord, data: Mapping[str, s
         now = Path(data[site])
         if now in (Path(before), after_move(folder, Path(before))):
             continue
-        if not DataFiles(now, folder.out).are_same_as(stored_digest(folder, site)):
+        if not has_data_of(folder, site, now):
             replaced[site] = before
     return replaced
 

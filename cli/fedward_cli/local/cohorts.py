@@ -13,9 +13,10 @@ from pathlib import Path
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import initial_weights_of, runs_behind
+from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, pseudonym
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, pseudonym, sealed
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
@@ -62,6 +63,21 @@ def members_by_name(run: Folder, cases: Iterable[tuple[str, str]]) -> dict[tuple
     names = {(site, pseudonym(key, name)): name for site, name in cases}
     members = ((site, each) for site in {site for site, _ in names} for each in cohort_of(run, site).members)
     return {(site, names[site, each.case]): each for site, each in members if (site, each.case) in names}
+
+
+def cohort_covers_labels(plan: Plan) -> bool:
+    """Return whether a job's cohorts show any change of its labels. A program may take them from any file or column."""
+    script = plan.model.script
+    if script is None:
+        return plan.model.is_built_in
+    return asks_for_cases(script.files) and not any(".column(" in source for source in script.files.values())
+
+
+def contents_of(run: Folder, sites: Iterable[str]) -> set[str]:
+    """Return a digest of each case that a run has read at these sites. Other runs have the same for the same case."""
+    members = [each for site in sites for each in cohort_of(run, site).members if each.last_content]
+    key = key_file(run).read_bytes() if members else b""
+    return {sealed(key, each.case, each.last_content) for each in members}
 
 
 def cohort_of(run: Folder, site: str) -> Cohort:

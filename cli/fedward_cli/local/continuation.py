@@ -15,7 +15,7 @@ from fedward_cli.folders.run import BASELINE_RUNS, Folder
 from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
-from fedward_cli.local.cohorts import cohort_notes
+from fedward_cli.local.cohorts import cohort_covers_labels, cohort_notes, cohort_of
 from fedward_cli.records import (
     BASELINES,
     CONFIGURATION,
@@ -119,13 +119,26 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
 
 def go_on_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], say: Callable[[str], None]) -> None:
     """Prepare the run in a locked folder for the changed data of some sites, and say what stays as it was."""
+    from fedward_node.gateway.scores.revisions import Revisions
+    from fedward_node.trainer.erasure import stored_validations
+
     for site in sites:
         write_file(_mark_of_change(folder, site), "")
+        if not _notices_corrections(folder, plan, site):
+            # Any of the files may be a validation case's, so the choice of the final model starts again.
+            for copy in stored_validations(folder.trainer(site)):
+                copy.erase()
+            Revisions(folder.gateway(site)).add_correction(plan.job.uid)
     if sites and plan.rounds.count:
         say(
             f"warning: the data of {listed(sites)} have changed. This run keeps its plan and its cases, so it learns "
             "no new label and uses no new case. To plan anew, choose another --out."
         )
+
+
+def _notices_corrections(folder: Folder, plan: Plan, site: str) -> bool:
+    """Return whether a site's cohort shows every change of its validation cases. One up to 0.11 does not."""
+    return cohort_covers_labels(plan) and any(member.content for member in cohort_of(folder, site).members)
 
 
 def _mark_of_change(folder: Folder, site: str) -> Path:

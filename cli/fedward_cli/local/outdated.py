@@ -10,7 +10,7 @@ from fedward_cli.data.changes import DataFiles
 from fedward_cli.data.copies import changed_sources
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.run_data import digest_path, record_start, stored_digest
+from fedward_cli.folders.run_data import digest_path, has_data_of, record_start, stored_digest
 from fedward_cli.records import Problem, Result, read_result
 from fedward_cli.records.findings import RESULT_OUTDATED
 from fedward_cli.report.findings import write_result
@@ -29,8 +29,7 @@ def changed_sites(folder: Folder, data: Mapping[str, Path]) -> list[str]:
         if result is not None and result.state == "Completed":
             has_changed = bool(changes_since(result, folder, site, root))
         else:
-            digest = stored_digest(folder, site)
-            has_changed = bool(digest) and not DataFiles(root, folder.out).are_same_as(digest)
+            has_changed = bool(stored_digest(folder, site)) and not has_data_of(folder, site, root)
         if has_changed:
             changed.append(site)
     return changed

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import NamedTuple
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import ModelHistory, RunSite, as_used, sites_of_run, unused_splits
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_data import used_data
+from fedward_cli.folders.trained_model import initial_weights_of
 from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
 from fedward_protocol.datasets.cohort import Cohort, Member, Part, key_id
 from fedward_protocol.datasets.pools import is_pool, read_pool
@@ -99,7 +101,7 @@ def overlap_with_ancestors(folder: Folder, plan: Plan) -> Overlap:
     if not any(cohort.members for _, cohort in scored):
         overlap.gaps.add(Gap.OWN_CASES)
         return overlap
-    earlier = _earlier_cohorts(folder, overlap.gaps)
+    earlier = [(_at_present_place(site, scored), cohort) for site, cohort in _earlier_cohorts(folder, overlap.gaps)]
     if not earlier:
         return overlap
 
@@ -122,9 +124,18 @@ def overlap_with_ancestors(folder: Folder, plan: Plan) -> Overlap:
 def initial_history(folder: Folder) -> ModelHistory:
     """Return the history of a run's `model.initial`, which is empty and incomplete if it cannot be read."""
     try:
-        return ModelHistory.of(folder.weights.readlink())
+        return ModelHistory.of(initial_weights_of(folder))
     except (InputError, OSError):
         return ModelHistory(is_complete=False)
+
+
+def _at_present_place(earlier: RunSite, scored: Sequence[tuple[RunSite, Cohort]]) -> RunSite:
+    """Return a site of an earlier run with the folder in which this run has found the same data, if it has."""
+    before = used_data(earlier.run, earlier.name, earlier.data)
+    for site, _ in scored:
+        if used_data(site.run, site.name, site.data).is_same_as(before):
+            return replace(earlier, data=site.data)
+    return earlier
 
 
 def _cases_by_scan(folder: Folder, plan: Plan) -> Iterable[list[tuple[str, Member]]]:

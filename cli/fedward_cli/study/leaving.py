@@ -65,6 +65,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         yield Leaving(f"Number of training cases and steps{error}", "with each update", groups, facts, rounds)
     if account.sends_scores:
         yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
+        yield from _changes_of_validation(account)
     if allowance.has_label_check:
         what = (
             "Agreement between your ground truth and the model: rounded means, and a code for any systematic "
@@ -100,6 +101,12 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         "no free text, but an error code can reveal a fact about one case",
         ("seconds", "reason"),
     )
+
+
+def _changes_of_validation(account: Account) -> Iterator[Leaving]:
+    if account.allowance.has_updates:
+        what = "How often your validation cases have changed during the job, if they have"
+        yield Leaving(what, "with the scores", "it names no case and no number of cases", ("validation_revision",))
 
 
 def _groups(min_cases: int, counted: str) -> str:

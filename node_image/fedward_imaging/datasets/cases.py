@@ -365,6 +365,8 @@ class Checked(Generic[T]):
         signature: the thumbnail by which near-duplicates are found. It must not leave the site.
         mask_digest: a hash of a classified case's mask, which tells apart two lesions of one scan.
         lesion_box: the start and the stop of the classified lesion along each axis; empty without a lesion.
+        meaning_digest: a hash of the channels' names and of the mask by the names of its labels.
+        spacing: the size of the voxels, as a text.
     """
 
     case: Case
@@ -380,6 +382,8 @@ class Checked(Generic[T]):
     signature: bytes = field(default=b"", repr=False)
     mask_digest: str = ""
     lesion_box: tuple[tuple[int, int], ...] = ()
+    meaning_digest: str = ""
+    spacing: str = ""
 
     @property
     def content(self) -> tuple[str | None, str | None, str]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import grpc
 
-from fedward_node.trainer.erasure import copies_at_rest, copies_of_results, stored_tests
+from fedward_node.trainer.erasure import copies_at_rest, copies_of_results, stored_tests, stored_validations
 from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_node.trainer.session import GatewayClient, explain
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
@@ -87,6 +87,7 @@ class CohortKeeper:
         cohort = await asyncio.to_thread(Cohort.parse, found)
         await asyncio.to_thread(self._erase_departed, cohort)
         await asyncio.to_thread(self._erase_outdated_test, cohort)
+        await asyncio.to_thread(self._erase_outdated_validations, cohort)
         uncovered = await self._send(token, found)
         if departed := cohort.departed():
             # A gateway of 0.4 keeps their fingerprints, and would refuse the next cohort without them.
@@ -170,6 +171,13 @@ class CohortKeeper:
         newly_altered = set(cohort.altered).difference(self._folder.read_fixed().altered)
         if any(member.part == "test" and member.case in newly_altered for member in cohort.members):
             for copy in stored_tests(self._state):
+                copy.erase()
+
+    def _erase_outdated_validations(self, cohort: Cohort) -> None:
+        """Erase the stored validations if their cases have changed, because the hub would take them for new ones."""
+        before = self._folder.read_fixed()
+        if cohort.has_corrections_since(before, "validation") or cohort.has_other_cases_than(before, "validation"):
+            for copy in stored_validations(self._state):
                 copy.erase()
 
     def _erase(self, cohort: Cohort, patients: Collection[str]) -> None:

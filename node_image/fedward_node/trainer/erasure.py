@@ -13,6 +13,7 @@ from fedward.scores import CaseScores
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.datasets.erasure import LABEL_FILES, LABEL_FOLDER, Content, Copy, Selection
+from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.wire import federation_pb2 as pb
@@ -32,15 +33,21 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
     if selection.patients:
         yield from _matching(state, Content.PICTURES, f"**/{LABEL_FOLDER}", *LABEL_FILES)
         yield from _matching(state, Content.FEATURES, "*/alone/program/features.db*")
+        yield from _matching(state, Content.FINGERPRINTS, f"**/program/{FILE_DIGESTS}*")
     # These messages have not passed the gateway yet, so a cell of a histogram can be one case.
     if "test" in selection.parts:
         yield from stored_tests(state)
     if "validation" in selection.parts:
-        yield from _matching(state, Content.UNNAMED_SCORES, "*/evaluations/*")
-        for path in state.glob("*/updates/*.pb"):
-            yield from _in_update(path)
-        for path in filter(_has_scores, state.glob("**/program/round.pt*")):
-            yield Copy.whole(path, Content.CHECKPOINT)
+        yield from stored_validations(state)
+
+
+def stored_validations(state: Path) -> Iterator[Copy]:
+    """Yield the validation scores that a trainer would send without computing them again."""
+    yield from _matching(state, Content.UNNAMED_SCORES, "*/evaluations/*")
+    for path in state.glob("*/updates/*.pb"):
+        yield from _in_update(path)
+    for path in filter(_has_scores, state.glob("**/program/round.pt*")):
+        yield Copy.whole(path, Content.CHECKPOINT)
 
 
 def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
@@ -100,7 +107,7 @@ def _in_update(path: Path) -> Iterator[Copy]:
     The update itself stays, because training its round again would spend privacy a second time.
     """
     header = pb.UpdateHeader.FromString(path.read_bytes())
-    if header.report.HasField("summaries"):
+    if header.report.HasField("summaries") or header.report.metrics:
         header.report.ClearField("summaries")
         header.report.ClearField("metrics")
         yield Copy(path, Content.UNNAMED_SCORES, partial(write_file, path, header.SerializeToString()))

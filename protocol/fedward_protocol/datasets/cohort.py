@@ -42,6 +42,18 @@ def key_id(key: bytes) -> str:
     return pseudonym(key, "\0key")
 
 
+def sealed(key: bytes, case: str, digest: str) -> str:
+    """Encrypt the first 16 hex digits of a digest for the case with this pseudonym, or decrypt the result again.
+
+    Unlike a keyed hash, this lets the holder of two jobs' keys compare their cases. The digest must cover a whole scan,
+    so that nobody can guess it from two sealed versions of one case.
+    """
+    if not digest:
+        return ""
+    pad = pseudonym(key, f"\0content\0{case}")
+    return f"{int(digest[:16], 16) ^ int(pad, 16):016x}"
+
+
 @dataclass(frozen=True, slots=True)
 class Member:
     """One case of a cohort, under pseudonyms.
@@ -52,6 +64,10 @@ class Member:
         has_left: the patient has opted out since the job's start. That is never undone.
         patient_names: further names and spellings of the patient; see `cohort_names`. Cohorts up to 0.8 have none.
         case_names: the same for the case, its scans and their folder.
+        content: the `sealed` digest of the scans, spacing, channel names and named labels at the job's start. Cohorts
+            up to 0.11 have none.
+        latest: the same when the case was last read; empty if that equals `content`.
+        spacing: the fingerprint of the voxels' size at the job's start; empty if unknown or erased.
     """
 
     case: Pseudonym
@@ -62,10 +78,18 @@ class Member:
     has_left: bool = False
     patient_names: tuple[Pseudonym, ...] = ()
     case_names: tuple[Pseudonym, ...] = ()
+    content: Pseudonym = ""
+    latest: Pseudonym = ""
+    spacing: Pseudonym = ""
+
+    @property
+    def last_content(self) -> str:
+        """The `sealed` digest of the case as it was last read; empty if unknown or erased."""
+        return self.latest or self.content
 
     def without_fingerprints(self) -> Member:
         """Return the member without the hashes of its scans and labels, which reveal its class to a key holder."""
-        return replace(self, image="", label="")
+        return replace(self, image="", label="", content="", latest="", spacing="")
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,8 +168,11 @@ class Cohort:
         return replace(self, members=tuple(members))
 
     def without_other_names(self) -> Cohort:
-        """Return the cohort with one name for each case and patient, as a program of a release up to 0.8 reports it."""
-        return replace(self, members=tuple(replace(each, patient_names=(), case_names=()) for each in self.members))
+        """Return the cohort as a program of a release up to 0.8 reports it: without other names and sealed contents."""
+        members = (
+            Member(each.case, each.patient, each.part, each.image, each.label, each.has_left) for each in self.members
+        )
+        return replace(self, members=tuple(members))
 
     def as_earlier(self, *, is_same_dataset: bool) -> tuple[Member, ...]:
         """Return the members for a job that continues this one.
@@ -170,8 +197,27 @@ class Cohort:
         opted out in `found` lose theirs.
         """
         pairs = zip(self.members or found.members, found.members, strict=True)
-        members = tuple(replace(then, has_left=now.has_left) for then, now in pairs)
-        return replace(found, members=members).without_fingerprints(found.departed())
+        members = (replace(then, has_left=now.has_left, latest=now.latest if then.image else "") for then, now in pairs)
+        return replace(found, members=tuple(members)).without_fingerprints(found.departed())
+
+    def has_corrections_since(self, before: Cohort, part: Part) -> bool:
+        """Return whether a case of a split has other scans or labels than when `before` was reported."""
+        for now, then in zip(self.members, before.members, strict=False):
+            is_known = now.last_content and then.last_content
+            if now.part == part and is_known and now.last_content != then.last_content:
+                return True
+        return False
+
+    def has_other_cases_than(self, before: Cohort, part: Part) -> bool:
+        """Return whether a case of a split has left, gone missing or returned since `before` was reported.
+
+        A first correction counts too, which is all that a program of a release up to 0.11 reports.
+        """
+        return bool(before.members) and self._intact_cases(part) != before._intact_cases(part)
+
+    def _intact_cases(self, part: Part) -> set[str]:
+        present = {member.case for member in self.members if member.part == part and not member.has_left}
+        return present.difference(self.altered)
 
     def notes(self) -> Iterator[str]:
         """Yield what has happened to the data since the cohort was fixed, without names."""

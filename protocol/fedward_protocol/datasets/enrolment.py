@@ -13,7 +13,17 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Changes, Cohort, Member, Part, key_id, pseudonym
+from fedward_protocol.datasets.cohort import (
+    MOST_NBYTES,
+    USED_PARTS,
+    Changes,
+    Cohort,
+    Member,
+    Part,
+    key_id,
+    pseudonym,
+    sealed,
+)
 from fedward_protocol.datasets.cohort_names import NameQuery, other_names
 from fedward_protocol.datasets.cohort_search import CohortIndex
 from fedward_protocol.datasets.held_out import parts_in_study
@@ -104,6 +114,9 @@ class Candidate:
         scans: those of the `files` that are no masks. The cohort can be searched for their names.
         declared_patient: the patient's name before they were joined with another, which an opt-out can use too.
         drawn_with: the name of the group of patients with near-duplicates that this patient belongs to, if any.
+        content: a SHA-256 of all that the case means, which ignores its files' times and its labels' numbers; empty
+            if that cannot be known.
+        spacing: the size of the scans' voxels, if it is known.
     """
 
     name: str
@@ -121,6 +134,8 @@ class Candidate:
     scans: tuple[Path, ...] = ()
     declared_patient: str | None = None
     drawn_with: str | None = None
+    content: str = ""
+    spacing: str = ""
 
     def named(self, root: Path) -> Named:
         """Return the names that opt-outs are matched with. Paths are relative to `root`."""
@@ -166,6 +181,7 @@ class Enrolment:
         self._folder = CohortFolder.of_dataset(root)
         self._key = self._folder.key.read_bytes() if self._folder else b""
         self._draft: list[Member] = []  # a program may divide several lists before its cohort is fixed
+        self._latest: dict[tuple[str, str], str] = {}
 
     def wanted(self, candidates: Sequence[Candidate]) -> list[bool]:
         """Return for each case whether to read it.
@@ -229,7 +245,8 @@ class Enrolment:
             members = tuple(self._draft)
         matched = self._match(members, candidates)
         parts = self._parts(candidates, matched, members)
-        found = Cohort(key_id(self._key), members, self._changes(candidates, matched, parts, members))
+        changes = self._changes(candidates, matched, parts, members)
+        found = Cohort(key_id(self._key), self._with_latest(candidates, matched, parts, members), changes)
         found = replace(found, altered=self._altered(candidates, matched, parts, members))
         for note in found.notes():
             _log.warning("%s", note)
@@ -437,7 +454,27 @@ class Enrolment:
             part=case.part,
             image=self._pseudonym(case.image),
             label=self._label_fingerprint(case),
+            content=self._sealed_content(case),
+            spacing=self._pseudonym(case.spacing and f"{case.name}\0{case.spacing}"),
         )
+
+    def _sealed_content(self, case: Candidate) -> str:
+        return sealed(self._key, self._pseudonym(case.name), case.content)
+
+    def _with_latest(
+        self,
+        candidates: Sequence[Candidate],
+        matched: Sequence[Member | None],
+        parts: Sequence[Part],
+        members: Sequence[Member],
+    ) -> tuple[Member, ...]:
+        """Return the members with the contents that their cases have now. A missing case keeps its last one."""
+        for case, member, part in zip(candidates, matched, parts, strict=True):
+            # A member without a fingerprint has been erased, and must not get a new one.
+            if member is not None and member.image and part != "unused":
+                content = self._sealed_content(case)
+                self._latest[member.case, member.image] = "" if content == member.content else content
+        return tuple(replace(each, latest=self._latest.get((each.case, each.image), each.latest)) for each in members)
 
     def _label_fingerprint(self, case: Candidate) -> str:
         """Return a keyed hash of a case's label and name, so that two cases of the same class get different hashes."""
@@ -486,11 +523,19 @@ class Enrolment:
 
     def _changed_contents(self, case: Candidate, member: Member) -> list[str]:
         """Return which of a case's "scans" and "labels" differ from those at the job's start."""
+        now = self._member(case)
+        has_contents = bool(member.content and now.content)
+        if has_contents and member.content == now.content:
+            return []
         changed = []
-        if member.image and member.image != self._pseudonym(case.image):
+        has_other_spacing = bool(member.spacing) and member.spacing != now.spacing
+        if has_other_spacing or (member.image and member.image != now.image):
             changed.append("scans")
         labels = {self._label_fingerprint(case), self._pseudonym(case.label)}  # up to 0.4, without the case
         if member.label and member.label not in labels:
+            changed.append("labels")
+        if has_contents and not changed:
+            # The stored numbers are the same, so the names of the labels differ.
             changed.append("labels")
         return changed
 

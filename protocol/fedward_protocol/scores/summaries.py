@@ -47,6 +47,7 @@ class Summaries:
         rounded: the clinical scores whose exact sums would describe a few patients. They have no mean or moments.
         lesion_definition: the definition of a lesion that the lesion-wise scores use; 0 for that of version 0.9.
         presence: a segmentation's sums for the cases that have a region, and for those that lack it.
+        validation_revision: how often the site's validation cases had changed before this validation.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
@@ -59,6 +60,7 @@ class Summaries:
     rounded: Mapping[str, RoundedSum] = field(default_factory=dict)
     lesion_definition: int = 0
     presence: Mapping[str, Moments] = field(default_factory=dict)
+    validation_revision: int = 0
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -76,6 +78,7 @@ class Summaries:
             rounded={name: _rounded(each) for name, each in sorted(message.rounded.items())},
             lesion_definition=message.lesion_definition,
             presence={name: _moments(each) for name, each in sorted(message.presence.items())},
+            validation_revision=message.validation_revision,
         )
 
     def message(self) -> pb.Summaries:
@@ -92,6 +95,7 @@ class Summaries:
             rounded={name: pb.RoundedSum(**asdict(each)) for name, each in self.rounded.items()},
             lesion_definition=self.lesion_definition,
             presence={name: pb.Moments(**asdict(each)) for name, each in self.presence.items()},
+            validation_revision=self.validation_revision,
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:

@@ -296,8 +296,11 @@ class Summaries(_message.Message):
     ROUNDED_FIELD_NUMBER: _builtins.int
     LESION_DEFINITION_FIELD_NUMBER: _builtins.int
     PRESENCE_FIELD_NUMBER: _builtins.int
+    VALIDATION_REVISION_FIELD_NUMBER: _builtins.int
     lesion_definition: _builtins.int
     """of the lesion-wise scores; see fedward_protocol.scores.clinical"""
+    validation_revision: _builtins.int
+    """Set by the gateway: how often the validation cases have changed. Scores of two revisions cannot be compared."""
     @_builtins.property
     def moments(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
         """by metric"""
@@ -364,10 +367,11 @@ class Summaries(_message.Message):
         rounded: _abc.Mapping[_builtins.str, Global___RoundedSum] | None = ...,
         lesion_definition: _builtins.int = ...,
         presence: _abc.Mapping[_builtins.str, Global___Moments] | None = ...,
+        validation_revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "presence", b"presence", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "presence", b"presence", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans", "validation_revision", b"validation_revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

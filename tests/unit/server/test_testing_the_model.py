@@ -110,6 +110,20 @@ def test_scores_with_and_without_a_site_that_has_lost_a_patient_are_not_compared
     assert (job.state.best.round, job.state.best_score) == (1, 0.6)
 
 
+@pytest.mark.parametrize(
+    ("revisions", "best"), [((0, 0, 0), 0), ((1, 1, 1), 0), ((0, 1, 1), 1), ((0, 1, 2), 2), ((1, 1, 0), 2)]
+)
+def test_scores_of_changed_validation_cases_are_not_compared(revisions, best):
+    job = SimulatedJob().start()
+    for revision, dice in zip(revisions, (0.9, 0.6, 0.5), strict=True):
+        update = update_arrived("north", {"dice": events.Mean(sum=dice, count=1)}, round=job.state.round)
+        summaries = Summaries(validation_revision=revision).message().SerializeToString()
+        job.take(update.model_copy(update={"report": update.report.model_copy(update={"summaries": summaries})}))
+        job.submit("east", {"dice": (dice, 1)})
+        job.close()
+    assert job.state.best.round == best
+
+
 def test_a_sites_deadline_for_the_test_counts_from_its_last_progress():
     job = selected()
     late = job.now + 5000

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import replace
 from typing import Any, cast
 
@@ -49,7 +50,18 @@ def checked_candidate(
         label=(checked.label_digest or "") + checked.mask_digest,
         is_listed_for_test=is_listed_for_test,
         is_held_out=is_listed_for_test or checked.case.side in (VALIDATION, ""),
+        content=_content_of(checked),
+        spacing=checked.spacing,
     )
+
+
+def _content_of(checked: Checked[Any]) -> str:
+    if not checked.meaning_digest:
+        return ""
+    # With masks, `label_digest` covers the stored numbers, which may change without any effect.
+    classes = None if checked.values else checked.label_digest
+    facts = (checked.image_digest, checked.spacing, checked.meaning_digest, classes, checked.lesion_box)
+    return hashlib.sha256(ascii(facts).encode()).hexdigest()
 
 
 def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice]:

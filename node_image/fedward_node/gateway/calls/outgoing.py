@@ -220,6 +220,7 @@ class Outgoing:
             self._cohorts.protect_validation(
                 received, evaluation, self._token, self._plan, evaluation.model_digest, is_sample=evaluation.sample
             )
+            self._cohorts.revisions.mark(evaluation, self._token.job.uid, has_noise=self._allowance.noise is not None)
 
         await self._audit.write(
             "evaluation",

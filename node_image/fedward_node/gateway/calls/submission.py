@@ -188,6 +188,7 @@ class Submissions:
             # The scores are those of the model that the round started from.
             model = pb.ModelRef(round=max(header.round, 1) - 1, digest=header.model_digest)
             await self._noisy.add(header.report, cases, token, plan, model, patients)
+        self._cohorts.revisions.mark(header.report, token.job.uid, has_noise=allowance.noise is not None)
         return header, loss
 
     async def _withholding_filters(

@@ -48,7 +48,16 @@ def _audited(event: str, *facts: str) -> Audited:
     return Audited(event, facts)
 
 
-_SUMMARIES = ("moments", "presence", "lesion_definition", "gains", "histograms", "noisy", "label_check")
+_SUMMARIES = (
+    "moments",
+    "presence",
+    "lesion_definition",
+    "gains",
+    "histograms",
+    "noisy",
+    "label_check",
+    "validation_revision",
+)
 
 RULES: Mapping[str, Rule | Audited] = {
     "Hello.job": Rule.CHOSEN,

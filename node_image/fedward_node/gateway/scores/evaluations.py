@@ -284,6 +284,7 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
         "presence": {name: list(astuple(each)) for name, each in found.presence.items()},
         "rounded": {name: list(astuple(each)) for name, each in found.rounded.items()},
         "lesion_definition": found.lesion_definition,
+        "validation_revision": found.validation_revision,
         "gains": {name: list(astuple(each)) for name, each in found.gains.items()},
         "histograms": {name: _histogram_facts(each) for name, each in found.histograms.items()},
     }

@@ -14,6 +14,7 @@ from pathlib import Path
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.scores.departures import Departures, PartSize
 from fedward_node.gateway.scores.evaluations import Report
+from fedward_node.gateway.scores.revisions import Revisions
 from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean, sample_weight
 from fedward_node.gateway.storage.cohort_store import CohortStore as CohortStore
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
@@ -40,6 +41,7 @@ class Cohorts:
         self._audit = audit
         self._writing = asyncio.Lock()
         self._departures = Departures(state)
+        self.revisions = Revisions(state)
         self._remainders = Remainders(state)
         self._sizes: dict[str, dict[Part, PartSize]] = {}
         self._announced: dict[str, int] = {}
@@ -92,6 +94,7 @@ class Cohorts:
         )
         if departed := cohort.departed() - before.departed():
             await self._audit.write("erased", token, cause=Cause.OPT_OUT, patients=len(departed))
+        self.revisions.follow(token.job.uid, before, cohort)
         if not before.members:
             self._store.write_record(record.model_copy(update={"fixed_at": datetime.now(UTC)}))
         await asyncio.to_thread(self._store.change_cohort, token.job.uid, lambda stored: stored.updated_by(cohort))

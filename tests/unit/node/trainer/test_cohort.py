@@ -6,15 +6,18 @@ import shutil
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 
+import numpy as np
 import pytest
 from tests.loading import load
-from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, save
+from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, noise, save
 from tests.unit.node.factories import FEDERATION, SITE, make_plan, refusal_of
+from tests.unit.node.scoring import new_job, released, segmented, trainers_evaluation
 
 from fedward.job_file import Job
 from fedward.splits import divide
 from fedward_imaging.survey import survey
 from fedward_node.gateway.records import counts_of
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.session import GatewayClient
 from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, Member
@@ -24,6 +27,7 @@ from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Data, JobIdentity
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.wire import federation_pb2 as pb
 
 NAMES = [f"Müller{number:02}" for number in range(25)]
@@ -195,6 +199,98 @@ async def test_changed_files_are_reported_and_no_trained_scan_is_scored(site, da
     assert await start() == without(first, trained, first["test"][0])
     record = site.audit.of("cohort")[-1]
     assert (record["changed_labels"], record["missing"]) == (1, 2)
+
+
+def correct(data, what, name):
+    """Change one case or the whole dataset."""
+    match what:
+        case "mask":
+            save(data / f"labelsTr/{name}.nii.gz", boxes(1, 1, 2))
+        case "names of labels":
+            declare(data, labels={"background": 0, "liver": 2, "tumour": 1})
+        case "values of labels":
+            declare(data, labels={"background": 0, "tumour": 1, "liver": 2})
+            for each in NAMES[:15]:
+                save(data / f"labelsTr/{each}.nii.gz", boxes(2, 1))
+        case "spacing":
+            save(data / f"imagesTr/{name}_0000.nii.gz", noise(name), np.diag([3.0, 3, 3, 1]))
+            save(data / f"labelsTr/{name}.nii.gz", boxes(1, 2), np.diag([3.0, 3, 3, 1]))
+
+
+async def revision_at_hub(site, hub, update, **token):
+    (await site.connect(**token)).cancel()
+    await site.submit(update, **token)
+    return hub.headers[-1].report.summaries.validation_revision
+
+
+@pytest.mark.parametrize(
+    ("what", "part", "changed", "revision"),
+    [
+        ("mask", "validation", (0, 1), 1),
+        ("mask", "training", (0, 1), 0),
+        ("mask", "test", (0, 1), 0),
+        ("spacing", "validation", (1, 0), 1),
+        ("names of labels", "validation", (0, 15), 1),
+        ("values of labels", "validation", (0, 0), 0),
+    ],
+)
+async def test_the_hub_learns_that_validation_cases_mean_something_else(
+    site, hub, data, start, make_update, what, part, changed, revision
+):
+    correct(data, what, (await start())[part][0])
+    await start()
+
+    record = site.audit.of("cohort")[-1]
+    assert (record["changed_scans"], record["changed_labels"]) == changed
+    assert await revision_at_hub(site, hub, make_update()) == revision
+    assert site.audit.of("update")[-1].get("validation_revision", 0) == revision
+
+
+async def test_each_correction_of_a_case_counts_once(site, hub, data, start, make_update):
+    name = (await start())["validation"][0]
+    for mask in (boxes(1, 1, 2), boxes(1, 1, 2), boxes(2, 1)):
+        save(data / f"labelsTr/{name}.nii.gz", mask)
+        await site.restart()
+        await start()
+    assert await revision_at_hub(site, hub, make_update()) == 2
+
+
+async def test_a_cohort_of_0_11_is_accepted_and_later_corrections_count(site, hub, data, start, make_update):
+    first = await start()
+    store = CohortStore(site.folder / "gateway")
+    store.change_cohort(site.plan.job.uid, Cohort.without_other_names)
+    assert await start() == first
+    assert await revision_at_hub(site, hub, make_update()) == 0
+
+    correct(data, "names of labels", "")
+    await start()
+    assert await revision_at_hub(site, hub, make_update(2)) == 1
+
+
+async def test_the_count_of_corrections_stays_here_with_withheld_scores(site, hub, data, start, make_update):
+    name = (await start())["validation"][0]
+    await revision_at_hub(site, hub, make_update(), min_cases=2)
+    correct(data, "mask", name)
+    await start()
+    assert await revision_at_hub(site, hub, make_update(2), min_cases=2) == 0
+    assert list(hub.headers[-1].report.metrics) == [WITHHELD]
+
+
+@pytest.mark.parametrize(("what", "revision"), [("opt-out", 0), ("deletion", 0), ("mask", 1)])
+async def test_noisy_scores_do_not_show_that_a_validation_patient_has_left(site, data, start, what, revision):
+    new_job(site, epsilon=8, classifies=False)
+    name = (await start())["validation"][0]
+    if what == "opt-out":
+        (data / "opt-out.txt").write_text(name)
+    elif what == "deletion":
+        (data / f"labelsTr/{name}.nii.gz").unlink()
+    correct(data, what, name)
+    await start()
+
+    left = await released(site, trainers_evaluation(site, segmented([0.2, 0.9])))
+
+    assert left.summaries.noisy_means
+    assert left.summaries.validation_revision == revision
 
 
 @pytest.mark.parametrize("known_by", ["model", "name", "ancestor"])

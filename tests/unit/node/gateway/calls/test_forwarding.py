@@ -52,6 +52,7 @@ NOT_TO_THE_HUB = {
     "UpdateHeader.delta": "The gateway charges it to the hospital's ledger.",
 }
 REPLACED_FOR_THE_HUB = {
+    "Summaries.validation_revision": "The gateway counts the changes of the job's cohort.",
     "SiteMessage.masking": "The gateway masks the updates.",
     "UpdateHeader.masked_samples": "The gateway masks the updates.",
     "UpdateHeader.masked_weight": "The gateway masks the updates.",
