@@ -57,6 +57,7 @@ nav:
       - Import DICOM: how-to/dicom.md
       - Train and change settings: how-to/train.md
       - Classify: how-to/classification.md
+      - Run a screening study: how-to/screening.md
       - Use your own code: how-to/training-programs.md
       - Use Lightning or Transformers: how-to/lightning-and-transformers.md
       - Run a job across hospitals: how-to/cluster-job.md

@@ -167,6 +167,10 @@ how-to/train.md:
   write-a-job-file: YAML configuration
   train-from-python-or-a-jupyter-notebook: programmatically, script instead of command line, ipynb
 
+how-to/screening.md:
+  top: rare disease, low prevalence, mostly normal scans, control group
+  read-the-dice-of-the-ill-and-the-false-positive-rate: false alarms, positive cases only
+
 how-to/classification.md:
   top: image classification, binary, multi-class, diagnosis, X-ray, classification instead of segmentation
   label-the-scans-in-a-csv-table: Excel, spreadsheet, match files to labels
