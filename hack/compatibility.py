@@ -25,7 +25,9 @@ Member = griffe.Object | griffe.Alias
 OFFERED = ("fedward", "fedward_cli.api", "fedward_cli.data.split", "fedward_protocol.plan")
 """The modules that the manual offers to programs. Their names cannot be in `ACCEPTED`, and their defaults must stay."""
 
-ACCEPTED: dict[str, str] = {}
+ACCEPTED: dict[str, str] = {
+    "fedward_cli.report.paired.continued.count_changed_labels": "PairedScores leaves out and counts changed cases",
+}
 """The internal names that have changed since the last release, each with the reason why the old form cannot stay."""
 
 

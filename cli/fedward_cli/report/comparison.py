@@ -20,7 +20,7 @@ from fedward_cli.report.evaluated import evaluated_datasets, evaluated_model
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.joined_folds import ALL_FOLDS, JoinedFolds
 from fedward_cli.report.model_card import read_settings
-from fedward_cli.report.paired.continued import count_changed_labels, have_common_origin
+from fedward_cli.report.paired.continued import have_common_origin
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.report.paired.tables import INTERVALS, SplitTables, notes_on, tables_of, write_scores
@@ -152,14 +152,19 @@ class RunComparison:
     def _changes_of_test(self) -> Iterator[str]:
         if not self._paired.has_same_cases:
             yield "The runs were scored on different cases. Compare the paired scores, which use only the shared cases."
-        if changed := count_changed_labels(self._paired.runs):
+        if changed := self._paired.changed_cases:
             yield (
-                f"warning: The labels of {wording.plural(changed, 'test case')} have changed between the runs, which "
-                "changes the scores too. To test the earlier model on them, repeat the later run with --rounds 0."
+                f"warning: The data of {wording.plural(changed, 'test case')} have changed between the runs, so the "
+                "paired scores leave them out. To test the earlier model on them, repeat the later run with --rounds 0."
             )
 
     def _other_patients(self) -> Iterator[str]:
-        """Yield the signs that the runs were scored on different patients."""
+        """Yield the signs that the runs were scored on different patients, or on other scans or labels of them."""
+        if changed := self._paired.changed_cases:
+            yield (
+                f"warning: The data of {wording.plural(changed, 'case')} have changed between the runs, so a "
+                "difference may come from scans or labels and not from the models. Evaluate each on the same data."
+            )
         for split in SPLITS:
             cases = {_cases(scores) for scores in self._having(split).values()}
             if len(cases) > 1:

@@ -8,9 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_data import UsedData, used_datasets
 from fedward_cli.folders.trained_model import data_folders_of
+from fedward_cli.local.cohorts import cohort_covers_labels, key_file, members_by_name
 from fedward_cli.records import Result, Split
-from fedward_protocol.datasets.pools import is_pool, pooled_folders, unpooled_name
+from fedward_protocol.datasets.cohort import Member, sealed
+from fedward_protocol.datasets.pools import is_pool, unpooled_name
 from fedward_protocol.plan import metric_name
 
 if TYPE_CHECKING:
@@ -18,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class CaseKey(NamedTuple):
-    """What identifies a case in all runs: the folder of its own site, and its name there."""
+    """The folder of a case's own site, and its name there. `matching` makes the keys of several runs agree."""
 
     data: Path
     case: str
@@ -42,6 +45,9 @@ class ScoredCase:
         predictions: a classifier's predictions, for each class that is known of the case.
         drawn: whether the label has each region that the site draws; empty if the run has not recorded that.
         fold: the number of the fold that tested the case; None outside a joined cross-validation.
+        data: the dataset of its own site, as the run has used it.
+        member: its entry in the run's cohort, if that shows whether the case has changed.
+        content: a digest of its scans and labels that is the same in all runs; empty if the cohort has none.
     """
 
     split: Split
@@ -51,6 +57,9 @@ class ScoredCase:
     predictions: Mapping[str, Prediction]
     drawn: Mapping[str, bool] = field(default_factory=dict)
     fold: int | None = None
+    data: UsedData = field(default_factory=lambda: UsedData(Path()))
+    member: Member | None = None
+    content: str = ""
 
 
 def held_out_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:
@@ -94,15 +103,20 @@ def _of_site(folder: Folder, result: Result, site: str, split: Split) -> dict[Ca
     if result.decision_rule:  # the validation cases were scored before the thresholds were chosen
         scores = decided(scores, plan, result.decision_rule.thresholds())
     data = data_folders_of(folder)[site]
-    members = pooled_folders(data)
+    datasets = used_datasets(folder, site, data)
+    is_pooled = is_pool(data)
+    covers_labels = cohort_covers_labels(plan)
+    members = members_by_name(folder, ((site, name) for name in scores.cases))
+    key = key_file(folder).read_bytes() if members else b""
     found = {}
-    for name, case in zip(scores.cases, _cases(scores, split, site), strict=True):
-        if members:
-            origin, own_name = unpooled_name(name)
-            _, own_patient = unpooled_name(case.patient)
-            found[CaseKey(members[origin], own_name)] = replace(case, site=origin, patient=own_patient)
-        else:
-            found[CaseKey(data, name)] = case
+    for name, scored in zip(scores.cases, _cases(scores, split, site), strict=True):
+        # A classifier's scores contain its classes.
+        member = members.get((site, name)) if covers_labels or scored.predictions else None
+        content = sealed(key, member.case, member.last_content) if member else ""
+        origin, own_name = unpooled_name(name) if is_pooled else (site, name)
+        patient = unpooled_name(scored.patient)[1] if is_pooled else scored.patient
+        case = replace(scored, site=origin, patient=patient, data=datasets[origin], member=member, content=content)
+        found[CaseKey(case.data.folder, own_name)] = case
     return found
 
 

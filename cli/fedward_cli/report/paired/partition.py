@@ -6,17 +6,18 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import combinations, pairwise
 from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.trained_model import data_folders_of
+from fedward_cli.folders.run_data import UsedData, training_data
+from fedward_cli.local.cohorts import contents_of
 from fedward_cli.records import Result
 from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.enrolment import CohortFolder
-from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.plan import Fold, Plan
 from fedward_protocol.text import listed
 
@@ -49,6 +50,10 @@ class FoldRun:
             return cls(Folder(out), result, plan, plan.data.fold) if plan.data.fold else None
         return None
 
+    def datasets(self) -> dict[str, UsedData]:
+        """Return the data that the fold has divided; none for a job on a cluster."""
+        return training_data(self.folder, self.plan)
+
 
 class Partition:
     """All folds of one cross-validation.
@@ -70,6 +75,7 @@ class Partition:
             raise NoPartitionError(f"there is no data.fold in {listed(others)}; name only the folds")
         self.runs = sorted(filter(None, found.values()), key=lambda run: run.fold.number)
         _check_same_draw(self.runs)
+        _check_same_data(self.runs)
         _check_complete(self.runs)
         self.cases = _tested_once(self.runs)
 
@@ -88,6 +94,11 @@ class Partition:
                 f"The folds count different numbers of cases at {listed(changed)}. If cases were added or deleted "
                 f"between the folds, some patients may be {risk}; train all folds again then."
             )
+        elif changed := _sites_with_other_files(self.runs):
+            yield (
+                f"Files have changed between the folds at {listed(changed)}. If they include scans or labels, train "
+                "all folds again."
+            )
 
 
 def _check_same_draw(runs: Sequence[FoldRun]) -> None:
@@ -100,18 +111,34 @@ def _check_same_draw(runs: Sequence[FoldRun]) -> None:
 def _terms(run: FoldRun) -> dict[str, object]:
     """Return what decides a run's patients and their folds, by the name that a message gives it."""
     plan = run.plan
-    folders = [path for site, path in data_folders_of(run.folder).items() if not plan.is_external(site)]
     reading = plan.data.model_dump(by_alias=True, include=_READING)
     return {
         **{f"data.{name}": value for name, value in reading.items()},
         "data.fold.count": run.fold.count,
         "the seed of the split (data.splitSeed)": plan.split_seed,
         "their sites": (plan.federation, plan.training_sites),
-        "their data folders": {each for path in folders for each in pooled_folders(path).values() or [path]},
         "their task": plan.model.built_in_task,
         # A private job divides near-duplicates, and exact sums cannot be added to noisy ones.
         "differential privacy": (plan.training.differential_privacy is None, plan.evaluation.noise is None),
     }
+
+
+def _check_same_data(runs: Sequence[FoldRun]) -> None:
+    """Refuse folds of other datasets, or of corrected cases. Patients may have joined or left, which gets a warning."""
+    for one, other in combinations(runs, 2):
+        data, other_data = one.datasets(), other.datasets()
+        if data.keys() != other_data.keys() or not all(data[site].is_continued_by(other_data[site]) for site in data):
+            raise NoPartitionError("they differ in their data folders; give all folds the same")
+    if not _sites_with_other_files(runs):
+        return
+    contents = [contents_of(run.folder, run.plan.training_sites) for run in runs]
+    if any(one - other and other - one for one, other in combinations(contents, 2)):
+        raise NoPartitionError("scans or labels have changed between the runs; train all folds again in another folder")
+
+
+def _sites_with_other_files(runs: Sequence[FoldRun]) -> list[str]:
+    pairs = list(pairwise(run.datasets() for run in runs))
+    return [site for site in runs[0].datasets() if not all(one[site].is_same_as(other[site]) for one, other in pairs)]
 
 
 def _check_complete(runs: Sequence[FoldRun]) -> None:
@@ -128,8 +155,13 @@ def _check_complete(runs: Sequence[FoldRun]) -> None:
 
 def _tested_once(runs: Sequence[FoldRun]) -> dict[CaseKey, ScoredCase]:
     cases: dict[CaseKey, ScoredCase] = {}
+    datasets = runs[0].datasets()
     for run in runs:
-        own = {key: case for key, case in held_out_cases(run.folder.out, run.result).items() if case.split == "test"}
+        own = {}
+        for key, case in held_out_cases(run.folder.out, run.result).items():
+            if case.split == "test":
+                # The data may have been moved between the folds.
+                own[CaseKey(datasets[case.site].folder, key.case)] = case
         patients = {(key.data, case.patient) for key, case in cases.items()}
         if repeated := sum(key in cases or (key.data, case.patient) in patients for key, case in own.items()):
             raise NoPartitionError(

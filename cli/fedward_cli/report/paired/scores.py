@@ -15,6 +15,7 @@ from fedward_cli.records.scores import OverlapState
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
 from fedward_cli.report.paired.linear_heads import is_linear_head
+from fedward_cli.report.paired.matching import has_changed, with_common_keys
 from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.wording import overlap_of, plural, split_term
@@ -68,6 +69,7 @@ class PairedScores:
         trainings: these runs with all their folds.
         folds: the number of folds; None without a cross-validation.
         metric: the score that is compared, which is the main one of the reference.
+        changed_cases: the number of cases that are left out because their scans or labels differ between the runs.
         warnings: why runs or cases are left out.
         scores: a score for each split and variant, followed by those of each site's own patients.
         healthy: the false positives of the splits and sites that lack `metric`, because nothing is drawn there.
@@ -81,7 +83,9 @@ class PairedScores:
         for run in runs:
             groups[run.variant, run.result.seed].append(run)
         self._folds = {group[0].folder: group for group in groups.values()}
-        self._cases = dict(self._cases_by_run())
+        found = dict(self._cases_by_run())
+        self._cases = dict(zip(found, with_common_keys(list(found.values())), strict=True))
+        self.changed_cases = 0
         self.runs = self._comparable([run for run in runs if run.folder in self._cases])
         self.trainings = self._with_folds(self.runs)
         self.folds = max((run.fold for run in self.trainings if run.fold), default=None)
@@ -178,7 +182,16 @@ class PairedScores:
                 f"because these runs have not scored all of them: {lacking}. Their reports show the cause. "
                 "If the data have changed between the runs, compare again in another folder."
             )
-        return {key: scored[0][key] for key in sorted(everywhere)}
+        changed = {key for key in everywhere if has_changed([each[key] for each in scored])}
+        self.changed_cases = len(changed)
+        if changed:
+            self.warnings.append(
+                f"{plural(len(changed), 'case')} cannot be compared, because the data have changed between the runs. "
+                "Score all models on the same data, in another folder."
+            )
+        # The order must not depend on the folders, because the resampling follows it.
+        ordered = sorted(everywhere - changed, key=lambda key: (scored[0][key].site, key.case))
+        return {key: scored[0][key] for key in ordered}
 
     def _metric(self) -> str:
         if not self._common:

@@ -13,9 +13,11 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import continue_run, longer_plan
-from fedward_cli.local.numbering import run_folder
-from fedward_cli.local.outdated import record_data
+from fedward_cli.local.numbering import clear_false_start, run_folder
+from fedward_cli.local.outdated import reading_data, record_data
 from fedward_cli.local.request import Request
+from fedward_cli.observation.observe import History
+from fedward_cli.observation.outcome import Ending, result_of
 from fedward_cli.records import RESULT, ROUNDS, Problem, write_record
 from fedward_cli.records.findings import TEST_MISSING
 from fedward_server.journal import Journal
@@ -78,6 +80,28 @@ def test_an_automatic_run_is_found_again_and_continues_with_its_choices(tmp_path
 
     plan = begin(folder, longer).plan
     assert (plan.rounds.count, plan.training, plan.job) == (999, first.training, first.job)
+
+
+@pytest.mark.parametrize("state", ["Stopped", "Running", None])
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_a_run_without_a_result_is_planned_anew_and_resumed_only_on_the_same_data(tmp_path, state, has_changed):
+    write_site(tmp_path / "north")
+    job = Request(None, {"north": tmp_path / "north"}).job()
+    folder = Folder(tmp_path / "out")
+    folder.make()
+    first = begin(folder, configure_job(job, print))
+    with reading_data(folder, first.plan, job.data_folders()):
+        if state:
+            write_record(folder.out / RESULT, result_of(first, History(folder.out), datetime.now(UTC), Ending(state)))
+    if has_changed:
+        write_site(tmp_path / "north", spacing=(2, 2, 2))
+
+    again = configure_job(job, print, folder.out)
+    clear_false_start(folder, again)
+    second = begin(folder, again)
+
+    assert (second.plan.training.spacing == (2, 2, 2)) == has_changed
+    assert second.number == (1 if has_changed else 2)
 
 
 @pytest.mark.parametrize(
