@@ -9,6 +9,7 @@ from tests.unit.cli import runs
 from tests.unit.cli.compare.factories import EXAMPLE, plan_of, write_site
 from tests.unit.imaging.datasets import classified_sites
 from tests.unit.imaging.datasets.sites import declare
+from tests.unit.imaging.survey import sites
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
@@ -43,6 +44,17 @@ def test_a_site_trains_alone_although_the_others_have_no_test_patient(tmp_path):
     write_site(tmp_path / "sites/large", ["t1"])
     write_site(tmp_path / "sites/tiny", ["t1"], patients=2)
     assert {site: len(plan.sites) for site, plan in plans_alone(tmp_path).items()} == {"large": 1, "tiny": 2}
+
+
+def test_a_site_of_healthy_patients_does_not_train_alone(tmp_path):
+    sites.site(tmp_path / "sites/ill")
+    controls = [f"control_{number}" for number in range(6)]
+    sites.site(tmp_path / "sites/controls", controls, 0 * sites.liver(), missingMasks="empty")
+    assert list(plans_alone(tmp_path)) == ["ill"]
+
+    alone = Request(None, (f"controls={tmp_path / 'sites/controls'}",)).job()
+    with pytest.raises(InputError, match="nothing to learn"):
+        configure_job(alone, print)
 
 
 def design_with(root, *settings, is_saved=False):
