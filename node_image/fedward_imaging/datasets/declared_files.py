@@ -54,7 +54,7 @@ class DeclaredFiles:
     """What a dataset's declarations show before its layout is known.
 
     Attributes:
-        describes_patients: dataset.json declares patients.
+        describes_patients: dataset.json declares patients, or names a table that has them.
         has_patient_table: A table of labels has a column of patients.
         foreign: The files that are named like a declaration, cannot be read as one, and declare no patient or split.
         has_damaged_classes: One of the `foreign` files may be a table of classes with a mistake.
@@ -101,8 +101,8 @@ def read_declared_files(root: Path, layout: str = "auto") -> DeclaredFiles:
         return DeclaredFiles()
     files += lost
     description, foreign = _read_description(root, files, layout)
-    found = DeclaredFiles(describes_patients=_describes_patients(description), foreign=foreign)
-    _check_named_files(description, files)
+    headings = _read_named_tables(description, files)
+    found = DeclaredFiles(describes_patients=_describes_patients(description, headings), foreign=foreign)
     if not description.tables:
         found = _with_label_tables(found, files, description)
     return _with_unopened_lists(found, root, files, description)
@@ -171,19 +171,22 @@ def _has_own_key(document: Any, keys: Set[str]) -> bool:
     return isinstance(patients, dict) and any(isinstance(each, str | int) for each in patients.values())
 
 
-def _describes_patients(description: Description) -> bool:
+def _describes_patients(description: Description, headings: Sequence[str]) -> bool:
+    """Return whether dataset.json declares patients. `headings` are the columns of the tables that it names."""
     if description.patients or description.patient_pattern or description.patient_level:
         return True
-    return "patient" in description.columns
+    return "patient" in description.columns or any(columns.has_role(name, columns.PATIENT) for name in headings)
 
 
-def _check_named_files(description: Description, files: Sequence[Path]) -> None:
-    """Refuse a table that dataset.json names, if it is missing or cannot be parsed."""
+def _read_named_tables(description: Description, files: Sequence[Path]) -> list[str]:
+    """Return the columns of the tables that dataset.json names. Refuse one that is missing or cannot be parsed."""
+    headings: list[str] = []
     names = [description.mask_column or "mask", *description.columns.values()]
     for key, tables in (("labelTable", description.tables), ("caseTable", description.case_tables)):
         for path in declared_tables(files, description, tables, key):
             _check_opens(path, title=f'the "{key}" of {DESCRIPTION}')
-            read_label_table(path, names if key == "caseTable" else names[1:])
+            headings += read_label_table(path, names if key == "caseTable" else names[1:]).columns
+    return headings
 
 
 def _with_label_tables(found: DeclaredFiles, files: Sequence[Path], description: Description) -> DeclaredFiles:

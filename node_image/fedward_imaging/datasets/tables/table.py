@@ -134,6 +134,8 @@ def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
     headers = [_best_header(_first_rows(text, delimiter), is_known) for delimiter in _DELIMITERS]
     candidates = [(*found, delimiter) for found, delimiter in zip(headers, _DELIMITERS, strict=True) if found]
     if not candidates:
+        if len(cells := first_cells(path)) > 1 and text.lstrip().startswith('"'):
+            raise TableError(path, "has a first line whose quote hides its columns", cells, "close or remove it")
         raise TableError(path, "has no header with two or more columns", remedy="separate them by commas or semicolons")
     _, header, delimiter = max(candidates, key=lambda candidate: candidate[0])
     return _parse(path, text, delimiter, header)
@@ -225,25 +227,25 @@ def _first_rows(text: str, delimiter: str) -> list[Row]:
 
 def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
     """Parse the rows of a CSV text, beginning with the row `header`. Raise TableError if its quotes are broken."""
-    first_line = header.line
-    lines = list(islice(_lines_of(text.rstrip("\r\n")), first_line - 1, None))
     # A last line of our own shows whether a quote is still open; the strict reader would also refuse `"a" ,b`.
-    lines += ["\n", "end"]
+    lines = [*_lines_of(text.rstrip("\r\n")), "\n"]
     reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
     rows = []
-    line = first_line
+    line = 1
     clean = cache(_cell)  # most cells of a long table are repetitions
     try:
         for cells in reader:
-            if has_stray_quote(lines[line - first_line : reader.line_num], delimiter):
+            # Above the header, such a quote may hide the real header.
+            if has_stray_quote(lines[line - 1 : reader.line_num], delimiter):
                 cause = f"opens a quote in line {line} and never closes it"
-                raise TableError(path, cause, header.cells, remedy="close or remove it")
-            if any(cells):
+                raise TableError(path, cause, [*header.cells, *first_cells(path)], remedy="close or remove it")
+            if line >= header.line and any(cells):
                 rows.append(Row(line, tuple(map(clean, cells))))
-            line = first_line + reader.line_num
+            line = reader.line_num + 1
     except csv.Error:
-        raise TableError(path, f"cannot be read from line {line} on", header.cells, remedy="check its quotes") from None
-    return rows[:-1]
+        cause = f"cannot be read from line {line} on"
+        raise TableError(path, cause, [*header.cells, *first_cells(path)], remedy="check its quotes") from None
+    return rows
 
 
 def _lines_of(text: str) -> Iterator[str]:

@@ -169,6 +169,14 @@ def open_quote_in_header(path):
     in_line(path, 0, lambda row: f'"{row}')
 
 
+def only_quote_in_header(path):
+    path.write_text('"' + path.read_text().replace('"a, b"', "none"))
+
+
+def only_quote_in_last_line(path):
+    path.write_text(path.read_text().replace('"a, b"', "none").removesuffix("none\n") + '"none')
+
+
 def stray_comma(path):
     in_line(path, 1, lambda row: f"{row}, left")
 
@@ -182,10 +190,11 @@ def too_large(path):
 
 
 UNOPENED = (dangling_link, lfs_pointer, no_permission)
+OTHER_QUOTES = (open_quote_in_header, only_quote_in_header, only_quote_in_last_line)
 DAMAGES = {
     ".txt": UNOPENED,
     ".json": (trailing_comma, truncated, empty, *UNOPENED),
-    ".csv": (stray_comma, open_quote, truncated, zeroed_end, too_large, open_quote_in_header, empty, *UNOPENED),
+    ".csv": (stray_comma, open_quote, truncated, zeroed_end, too_large, *OTHER_QUOTES, empty, *UNOPENED),
 }
 UNNOTICEABLE = {("consent.csv", empty), ("patients.csv", empty)}
 """An empty file that nothing refers to is a list without entries."""
