@@ -13,7 +13,7 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import solved_by
 from fedward_protocol.datasets.notices import SEE_CHECK
 from fedward_protocol.datasets.split_sizes import SplitSizes
-from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.datasets.statistics import Statistics, TargetStatistics
 from fedward_protocol.plan import Training
 from fedward_protocol.text import listed
 
@@ -151,7 +151,9 @@ class SiteData:
                 counts = {"cases": self.fitted_cases[name], "patients": self.splits[name].patients}
             else:
                 counts = {"cases": round(site.cases / kept), "patients": round(site.patients / kept)}
-            whole[name] = site.model_copy(update=counts)
+            # Otherwise the test cases would look like cases of a withheld class.
+            targets = tuple(_scaled(target, counts["cases"] / max(1, site.cases)) for target in site.targets)
+            whole[name] = site.model_copy(update={**counts, "targets": targets})
         return whole
 
     def targets(self) -> list[str]:
@@ -167,3 +169,12 @@ class SiteData:
             shares_channels=are_shared(channels, self.statistics.values()),
         )
         return [each for each in self.findings if each.warning.code not in solved]
+
+
+def _scaled(target: TargetStatistics, factor: float) -> TargetStatistics:
+    """Multiply the count of each class by `factor`. A withheld count stays unknown."""
+    classes = []
+    for each in target.classes:
+        cases = None if each.cases is None else round(each.cases * factor)
+        classes.append(each.model_copy(update={"cases": cases}))
+    return target.model_copy(update={"classes": tuple(classes)})

@@ -61,7 +61,7 @@ def _from_folder(root: Path, cases: Sequence[Case], data: Data) -> dict[str, str
     except RefusedError as refused:
         raise InputError(f"{root}: {_PREMISE}, but they cannot be read: {explain(refused)}") from refused
     scans = [*folder.cases, *folder.test_cases]
-    by_file = {}
+    by_file: dict[Path, str] = {}
     for scan, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):
         if has_declared_patient(scan, folder, data):
             by_file |= {path.resolve(): patient for path in scan.image_files}

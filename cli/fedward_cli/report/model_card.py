@@ -47,7 +47,7 @@ _METHOD = (
     "data.fitSplit",
     "data.fold.",
 )
-_BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "data.testFraction")
+_BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "data.testFraction", "data.classLevel")
 """The settings that the card lists only for built-in tasks, because other programs may ignore them."""
 
 

@@ -216,9 +216,11 @@ class Outlook:
         plan = self._plan
         if split == "test" or not plan.rounds.count:
             return f"the job ends without a {split} result"
+        if len(plan.training.penalties or ()) > 1 and plan.data.positive_shares:
+            return "the final model has the middle one of training.penalties"
         if len(plan.training.penalties or ()) > 1:
             return "the final model has the middle one of training.penalties, and no tuned threshold"
-        if plan.data.has_classes:
+        if plan.data.has_classes and not plan.data.positive_shares:
             return "the final model is that of the last round, without a tuned threshold"
         return "the final model is that of the last round"
 

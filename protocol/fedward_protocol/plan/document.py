@@ -144,12 +144,16 @@ class Plan(Frozen):
 
         An untrained model of round 0 is skipped if that saves ε, or if time is so short that the sites take samples.
         With `evaluation.early`, the model of round 1 takes its place.
+
+        It is also skipped if the classes belong to patients. A model learns the classes' shares of the scans. If ill
+        patients have more scans, the untrained one can have a better log loss for patients, and would be chosen.
         """
         is_early = self.evaluation.early and self.rounds.count > 0
         if model_round == 1 and is_early:
             return True
         is_costly = self.evaluation.noise is not None or self.compares_on_samples
-        if model_round == 0 and (is_costly or is_early) and self.model.initial is None:
+        skips_untrained = is_costly or is_early or (self.data.classifies_patients and self.rounds.count > 0)
+        if model_round == 0 and skips_untrained and self.model.initial is None:
             return False
         return model_round % self.evaluation.every == 0 or model_round == self.rounds.count
 

@@ -5,6 +5,7 @@ from tests.unit.autoconfig.classification.factories import MOBILENET, PICTURE, p
 from tests.unit.autoconfig.earlier_models import SCORES, TARGETS, planned, trained
 from tests.unit.autoconfig.factories import site
 
+from fedward_cli.jobs.findings import SiteData
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.privacy.changes import unapproved_fields
@@ -94,6 +95,17 @@ def test_more_scans_of_the_same_patients_leave_the_penalties_as_they_are():
 
     assert plan_for(tiles, data=OF_PATIENTS).training.penalties == single.training.penalties
     assert plan_for(tiles).training.penalties[0] < single.training.penalties[0]
+
+
+def test_the_untrained_model_cannot_become_a_classifier_of_patients():
+    assert plan_for(LARGE).validates(0)
+    assert not plan_for(LARGE, data=OF_PATIENTS).validates(0)
+
+
+def test_a_local_run_does_not_take_a_healthy_sites_test_cases_for_withheld_ones():
+    found = SiteData(statistics={"north": LARGE, "south": with_cases(benign=1000)})
+
+    assert given_thresholds(plan_for(*found.before_split(0.2).values()).data) == {"malignant": 0.1}
 
 
 def test_a_site_that_would_count_scans_cannot_train_or_test_a_classifier_of_patients():
