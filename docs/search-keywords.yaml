@@ -174,6 +174,7 @@ how-to/screening.md:
 how-to/classification.md:
   top: image classification, binary, multi-class, diagnosis, X-ray, classification instead of segmentation
   label-the-scans-in-a-csv-table: Excel, spreadsheet, match files to labels
+  classify-patients-from-tiles-cells-or-slices: patient-level, slide-level, patches, histopathology, aggregate predictions
   choose-the-positive-class-and-the-threshold: cutoff, operating point, decision threshold
   class-imbalance: imbalanced classes, unbalanced dataset, minority class, weighted sampler
   read-the-confusion-matrix: precision, recall, F1, per-class accuracy
