@@ -11,9 +11,8 @@ from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.output import first_file
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.label_free import find_unlabelled
+from fedward_imaging.datasets.opening import find_scan_patients
 from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient
 from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.importing.people import People, patient_of
 from fedward_imaging.importing.report import Findings
@@ -57,14 +56,9 @@ def _from_folder(root: Path, cases: Sequence[Case], data: Data) -> dict[str, str
     if not inside:
         return {}
     try:
-        folder = find_unlabelled(root)
+        by_file = find_scan_patients(root, data)
     except RefusedError as refused:
         raise InputError(f"{root}: {_PREMISE}, but they cannot be read: {explain(refused)}") from refused
-    scans = [*folder.cases, *folder.test_cases]
-    by_file: dict[Path, str] = {}
-    for scan, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):
-        if has_declared_patient(scan, folder, data):
-            by_file |= {path.resolve(): patient for path in scan.image_files}
     return {name: by_file[path] for name, path in inside.items() if path in by_file}
 
 

@@ -28,12 +28,14 @@ from fedward_imaging.datasets.opened import (
 )
 from fedward_imaging.datasets.pooled import open_pool
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient
 from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
 from fedward_imaging.datasets.voxels.recorded_checks import Measure, check_changed
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.progress import phase
 from fedward_protocol.datasets.pools import is_pool
+from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
 
@@ -47,6 +49,7 @@ __all__ = [
     "case_reader",
     "find_folder",
     "find_labels",
+    "find_scan_patients",
     "has_no_labels",
     "notices_for_program",
     "open_dataset",
@@ -111,6 +114,22 @@ def find_labels(root: Path, layout: str) -> Folder:
         return replace(open_dataset(root, selection).folder, cases=(), origins={})
     read_declared_files(root, layout)
     return replace(find_cases(root, layout), cases=(), test_cases=())
+
+
+def find_scan_patients(root: Path, data: Data) -> dict[Path, str]:
+    """Return the declared patient of each scan's file, by its resolved path, whether or not the scan has labels.
+
+    Raises:
+        RefusedError: the folder has no scans, or a declaration is damaged.
+    """
+    read_declared_files(root)
+    folder = find_unlabelled(root)
+    scans = [*folder.cases, *folder.test_cases]
+    by_file: dict[Path, str] = {}
+    for scan, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):
+        if has_declared_patient(scan, folder, data):
+            by_file |= {path.resolve(): patient for path in scan.image_files}
+    return by_file
 
 
 def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:

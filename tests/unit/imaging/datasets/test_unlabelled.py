@@ -137,6 +137,17 @@ def test_a_scan_has_the_patient_that_the_check_shows(tmp_path):
     assert not any("P10" in name for name in patients)
 
 
+def test_a_scan_stays_set_aside_although_further_images_change_its_name(tmp_path):
+    root = pictures(tmp_path / "site")
+    for name in NAMES:
+        write(root / f"masks/{name}.png", (noise(name, (24, 32)) > 100).astype("u1"))
+        write(root / f"masks_kontrolle/{name}.png")
+    declare(root, setAside=["scan100"])
+    names = {case.name for case in all_cases(root)}
+    assert "images_scan101" in names
+    assert "images_scan100" not in names
+
+
 @pytest.mark.parametrize("folder", ["withdrawn", "do_not_use", "no_consent", "imagesTs/excluded"])
 def test_scans_in_a_folder_for_excluded_scans_are_not_served(tmp_path, folder):
     root = nnunet(tmp_path / "site", NAMES[:4], channel_names={0: "image"})
