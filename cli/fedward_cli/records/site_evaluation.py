@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from fedward_cli.records.metrics import Metrics
+from fedward_protocol.scores.clinical import FALSE_LESIONS, clinical_measure
+from fedward_protocol.scores.presence import DICE_PRESENT
 from fedward_protocol.scores.summaries import Summaries
 
 
@@ -35,3 +37,11 @@ class SiteEvaluation:
     def scored(self) -> set[str]:
         """The metrics that the site released as a mean or as a rounded sum."""
         return {*filter(self.has_mean, self.metrics), *self.summaries.rounded}
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether a segmentation's scores show that none of the site's cases has a region."""
+        if self.summaries.presence:
+            return DICE_PRESENT not in self.summaries.presence
+        # Under minCases, such a site sends only its false positives.
+        return {clinical_measure(name) for name in self.scored} == {FALSE_LESIONS}

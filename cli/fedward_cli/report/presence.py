@@ -17,7 +17,8 @@ def basis(score: Score, result: Result) -> str:
     group = f"{'with' if score.metric == DICE_PRESENT else 'without'} {structure}"
     if score.patients and score.patients != score.cases:
         # A patient can have cases of both kinds.
-        text = f"mean of {wording.size(score)}, in their {wording.plural(score.cases or 0, 'case')} {group}"
+        averaged = f"over {wording.size(score)}" if score.counted == "patient" else "by patient"
+        text = f"{wording.plural(score.cases or 0, 'case')} {group}, averaged {averaged}"
     elif score.metric == DICE_PRESENT:
         text = f"mean of {wording.size(score)} {group}"
     else:

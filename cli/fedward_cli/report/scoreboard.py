@@ -21,7 +21,7 @@ from fedward_protocol.scores import brats
 from fedward_protocol.scores.clinical import CLINICAL, FALSE_LESIONS
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
 from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_ALARMS
-from fedward_protocol.scores.region_metrics import auxiliary_among
+from fedward_protocol.scores.region_metrics import MEASURES, auxiliary_among
 
 ALL_SITES = "all sites"
 _MAX_COLUMNS = 3
@@ -137,6 +137,8 @@ class SplitScores:
 
     def compared(self, site: str, metric: str, label: str = "") -> Score | None:
         """Return a score as `get` does, but a mean of classes only over `shared_classes`, so that sites compare."""
+        if self._result.regions and metric in MEASURES and self.is_healthy(site, label):
+            return None  # only its false positives have such a score, which is always the worst possible
         score = self.get(site, metric, label)
         if score is None or score.statistic != "mean of classes" or not self.shared_classes:
             return score

@@ -153,6 +153,8 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
             'Because of "emptySlices": "undrawn", empty masks are not used for training or evaluation. Annotate '
             "or remove them."
         )
+    elif folder.missing_is_empty:
+        empty = []  # the dataset declares that it has healthy patients
     yield from _about(empty, NoticeCode.LABEL_MAP_EMPTY, "the label map contains only background", remedy)
     if folder.skips_slices and not any(case.measurement.has_gaps for case in cases):
         message = 'dataset.json has "emptySlices": "undrawn", but no mask has an empty slice between two annotated ones'

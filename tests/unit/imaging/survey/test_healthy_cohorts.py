@@ -53,7 +53,7 @@ def test_a_cohort_without_findings_is_usable_once_it_is_declared(write, tmp_path
 
     assert found.statistics.cases == len(sites.NAMES)
     assert [label.cases for label in found.statistics.labels] == [0, 0]
-    assert "LabelNeverDrawn" not in [notice.code for notice in found.notices]
+    assert not [notice.code for notice in found.notices if notice.code.startswith("Label")]
 
 
 def test_masks_that_the_pattern_misses_do_not_make_a_cohort_healthy(tmp_path):

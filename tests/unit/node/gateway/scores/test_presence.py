@@ -9,6 +9,7 @@ from scipy.stats import binomtest
 from tests.unit.node.scoring import new_job, released, trainers_evaluation
 
 import fedward
+from fedward_cli.observation.evaluations import gaps
 from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
 from fedward_cli.records.metrics import means
 from fedward_imaging.segmentation.clinical_scores import scores_of_case, scores_of_region
@@ -102,6 +103,15 @@ async def test_healthy_controls_add_only_to_the_false_positive_rate(site):
     dice, alarms = figures(**sites).values()
     assert (dice.patients, dice.mean_without) == (6, ())
     assert (alarms.value, alarms.patients) == (0, 8)
+
+
+@pytest.mark.parametrize("marked", [0, 2])
+async def test_healthy_controls_leave_no_gap_in_the_scores(site, marked):
+    controls = at_the_hub(site, tumour=[MARKED] * marked + [CLEAR] * 8)
+    found = {"validation": {}, "test": {"north": at_the_hub(site, tumour=ILL)}, "external": {}}
+    before = list(gaps(site.plan, found, ["tumour"]))
+    found["test"]["controls"] = controls
+    assert list(gaps(site.plan, found, ["tumour"])) == before
 
 
 async def test_a_study_in_which_everybody_has_the_region_has_neither_figure(site):
