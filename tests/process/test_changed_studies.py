@@ -157,7 +157,7 @@ def test_more_rounds_after_corrected_label_names_choose_a_model_by_the_new_label
 
 
 @pytest.mark.thorough
-def test_a_moved_comparison_is_not_trained_again(tmp_path, monkeypatch, segmentation_server):
+def test_a_comparison_is_trained_again_for_other_data_but_not_after_a_move(tmp_path, monkeypatch, segmentation_server):
     Site(seed=1).write(tmp_path / "before/all")
     command = ("compare", "all", "--sites=2", *TRAIN, "--rounds=1", "--only=federated,pooled")
     monkeypatch.chdir(tmp_path / "before")
@@ -170,6 +170,10 @@ def test_a_moved_comparison_is_not_trained_again(tmp_path, monkeypatch, segmenta
     assert "nothing left to run" in printed
     assert "ResultOutdated" not in printed
     assert Path("runs/comparison/scores.csv").read_text() == scores
+
+    Site(seed=1, margin=1.5).write(Path("all"))
+    fedward(*command)
+    assert Path("runs/comparison-2/scores.csv").read_text() != scores
 
 
 @pytest.mark.thorough

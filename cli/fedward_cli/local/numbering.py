@@ -8,10 +8,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from fedward_cli.data.copies import changed_sources, check_copies
 from fedward_cli.errors import InputError
+from fedward_cli.folders.model_history import with_pooled_folders
 from fedward_cli.folders.permissions import restrict
 from fedward_cli.folders.run import Folder, is_in_use, runs_within
 from fedward_cli.folders.run_data import digests_folder
+from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.jobs.automatic import is_false_start, with_stored_choices
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
@@ -67,17 +70,44 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
 
 
 def comparison_folder(default: Path, say: Callable[[str], None]) -> Path:
-    """Return the folder for a comparison without --out: `default`, or a numbered one if its script must run again."""
+    """Return the folder for a comparison without --out: `default`, or a numbered one if its results may be outdated.
+
+    Raises:
+        InputError: A patient has opted out of the dataset that an earlier comparison has copied.
+    """
     path = default
-    earlier = None
+    last_reason = ""
     number = 1
-    while (runs := runs_within(path)) and all(map(may_have_read_other_files, runs)):
-        earlier = path
+    while reason := _why_not_reused(path):
+        last_reason = reason
         number += 1
         path = default.with_name(f"{default.name}-{number}")
-    if earlier and not path.exists():
-        say(f"starting a new comparison in {path}, because {_in_users_folder(earlier)}")
+    if last_reason and not path.exists():
+        say(f"starting a new comparison in {path}, because {last_reason}")
     return path
+
+
+def _why_not_reused(comparison: Path) -> str:
+    """Return why a comparison whose runs have all completed is not today's result; "" if it is, or is unfinished."""
+    try:
+        results = {run: read_result(run) for run in runs_within(comparison)}
+    except (OSError, InputError):
+        return ""
+    if any(result.state != "Completed" or lacks_tests(result) for result in results.values()):
+        return ""
+    if any(map(may_have_read_other_files, results)):
+        return _in_users_folder(comparison)
+    for run in map(Folder, results):
+        # Data that are gone may have been moved, which each run finds out by itself.
+        data = {site: root for site, root in data_folders_of(run).items() if _is_in_place(root)}
+        check_copies(data.values())
+        if changed_sites(run, data) or changed_sources(data.values(), comparison):
+            return f"the data have changed since {comparison}"
+    return ""
+
+
+def _is_in_place(data: Path) -> bool:
+    return all(folder.is_dir() for folder in with_pooled_folders(data))
 
 
 def may_have_read_other_files(path: Path) -> bool:

@@ -160,9 +160,9 @@ class RunComparison:
 
     def _other_patients(self) -> Iterator[str]:
         """Yield the signs that the runs were scored on different patients, or on other scans or labels of them."""
-        if changed := self._paired.changed_cases:
+        if count := self._paired.changed_cases:
             yield (
-                f"warning: The data of {wording.plural(changed, 'case')} have changed between the runs, so a "
+                f"warning: The data of {wording.plural(count, 'case')} have changed between the runs, so a "
                 "difference may come from scans or labels and not from the models. Evaluate each on the same data."
             )
         for split in SPLITS:

@@ -21,7 +21,7 @@ def with_common_keys(runs: Sequence[Mapping[CaseKey, ScoredCase]]) -> list[dict[
     matched = []
     for cases in runs:
         unmatched = dict(known)
-        own = {}
+        own: dict[CaseKey, ScoredCase] = {}
         for folder, of_dataset in _by_dataset(cases).items():
             common = _find_dataset(of_dataset, unmatched)
             if common is None:
