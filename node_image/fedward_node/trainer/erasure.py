@@ -10,8 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from fedward.scores import CaseScores
-from fedward_protocol.datasets.cohort import Cohort
-from fedward_protocol.datasets.enrolment import CohortFolder
+from fedward_protocol.datasets.enrolment import CohortFolder, read_cohort
 from fedward_protocol.datasets.erasure import LABEL_FILES, LABEL_FOLDER, Content, Copy, Selection
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.files import write_file
@@ -61,7 +60,7 @@ def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
         yield from _matching(state, Content.FEATURES, "program/features.db*")
     folder = CohortFolder.of_trainer(state)
     for path in filter(Path.exists, (folder.fixed, folder.found)):
-        cohort = Cohort.parse(path.read_bytes())
+        cohort = read_cohort(path)
         if (rest := cohort.without_fingerprints(selection.patients)) != cohort:
             yield Copy(path, Content.FINGERPRINTS, partial(write_file, path, rest.to_json()))
 

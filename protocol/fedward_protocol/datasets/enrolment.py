@@ -49,6 +49,15 @@ class DamagedCohortError(RefusedError, ValueError):
         super().__init__(Reason.MALFORMED, cause, "restore the file from a backup, or train again")
 
 
+def read_cohort(path: Path) -> Cohort:
+    """Read a cohort's file, or raise a `DamagedCohortError`."""
+    try:
+        return Cohort.parse(path.read_bytes())
+    except ValueError:
+        # The parser's error would quote the file.
+        raise DamagedCohortError(path) from None
+
+
 class CohortFolder:
     """The folder through which the trainer process and its training program exchange the cohort of one dataset.
 
@@ -87,13 +96,7 @@ class CohortFolder:
         Raises:
             DamagedCohortError: the file is not a whole cohort.
         """
-        if not os.path.lexists(self.fixed):
-            return Cohort()
-        try:
-            return Cohort.parse(self.fixed.read_bytes())
-        except ValueError:
-            # The parser's error would quote the file.
-            raise DamagedCohortError(self.fixed) from None
+        return read_cohort(self.fixed) if os.path.lexists(self.fixed) else Cohort()
 
 
 @dataclass(frozen=True, slots=True)
