@@ -118,6 +118,22 @@ def test_the_regression_example_predicts_the_age_in_the_hospitals_table(run, tmp
     assert overall(tmp_path / "out", "mae") < 7.5  # half the error of predicting the mean of ages from 20 to 80
 
 
+@pytest.mark.thorough
+def test_the_tabular_example_learns_from_the_complete_rows_of_each_sites_own_table(run, tmp_path):
+    random = np.random.default_rng(0)
+    (tmp_path / "data/heart").mkdir(parents=True)
+    for site, patients in {"cleveland": 100, "hungarian": 50, "switzerland": 50, "va": 50}.items():
+        rows = ["60,1,4,?,0,?,0,130,1,?,?,?,7,3"]
+        for number in range(patients):
+            age = random.normal(70 if number % 2 else 40, 3)
+            rows.append(f"{age:.0f},1,4,140,260,0,1,112,1,.7,?,?,?,{2 * (number % 2)}")
+        (tmp_path / f"data/heart/processed.{site}.data").write_text("\n".join(rows))
+    (federate,) = header_commands("heart_disease/train.py")
+    run(federate, "--rounds=2", "--out=out", "--", "--lr=0.05")
+    assert [site.training_cases for site in read_result(tmp_path / "out").sites] == [66, 33, 33, 33]
+    assert overall(tmp_path / "out", "accuracy") == 1
+
+
 LONGER = {
     "classification/train.py": ("accuracy", 8, []),
     "classification/study.py": ("accuracy", 8, []),
