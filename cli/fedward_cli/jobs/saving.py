@@ -48,6 +48,9 @@ def save_job(job: JobFile, file: Path) -> str:
 def _conditions(job: JobFile) -> Iterator[str]:
     spec = job.job.spec
     yield f'Each hospital must offer a dataset "{spec.data.dataset}"; name another with --set data.dataset=NAME.'
+    gpu = spec.resources.gpu
+    if gpu is None or not gpu.most:
+        yield "The job asks for no GPU. To train on GPUs, add --set resources.gpu.count=1 before hospitals approve it."
     if job.configuration:
         auto = job.configuration.given.get("model", {}).get("auto")
         advice = "" if auto is None or auto.get("effort") == "full" else "; for GPUs, save it with --effort full"

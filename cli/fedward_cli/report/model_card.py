@@ -138,10 +138,19 @@ def _aggregation_notes(plan: Plan) -> Iterator[str]:
         yield "The linear head was fitted with L-BFGS, using one gradient per site and round."
     elif isinstance(rule, FedAvg):
         yield "The server used no momentum."
+    if plan.training.proximal and "training.proximal" not in unused_fields(plan):
+        yield _proximal_note(plan)
     if isinstance(rule, FedAvgM):
         yield f"The server used a momentum of {rule.server_momentum:g}."
     if len(plan.training_sites) > 1:
         yield _weighting(plan)
+
+
+def _proximal_note(plan: Plan) -> str:
+    method = f"FedProx (Li et al., 2020) with μ = {plan.training.proximal:g}"
+    if plan.model.script:
+        return f"The job asked for {method}, which applies only if the program adds that term to its loss."
+    return f"The sites trained with {method}."
 
 
 def _weighting(plan: Plan) -> str:

@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from tests.process import in_process
 from tests.unit.cli import runs
 from tests.unit.cli.models.stored_models import keep
 from tests.unit.cli.planning.begun_runs import start
@@ -261,3 +262,12 @@ def test_plan_and_review_name_a_required_filter_that_works_against_the_job(good,
     for site, rules in job.policies.items():
         found = review(Subject(job.plan(), site, rules.spec, None, Resources(), "waits for your approval"))
         assert any(map(is_named, found.warnings)) == (site == "south")
+
+
+@pytest.mark.parametrize(("options", "is_said"), [([], True), (["--set=resources.gpu.count=1"], False)])
+def test_saving_says_if_the_job_asks_for_no_gpu(tmp_path, options, is_said):
+    (tmp_path / "north").mkdir()
+    (tmp_path / "train.py").write_text("import fedward\nfedward.connect({})\n")
+    site = f"--site=north={tmp_path / 'north'}"
+    printed = in_process.fedward("run", tmp_path / "train.py", site, *options, "--save", tmp_path / "job.yaml")
+    assert ("resources.gpu.count" in printed) == is_said

@@ -27,6 +27,7 @@ LINEAR_HEAD = {
             "no momentum",
         ),
         ({"aggregation": {"algorithm": "Median"}}, ["not weighted"], "was weighted"),
+        ({"training": {"proximal": 0.01}}, ["FedProx", "μ = 0.01"], "L-BFGS"),
         (LINEAR_HEAD, ["L-BFGS"], "FedAvg"),
     ],
 )
