@@ -1,4 +1,4 @@
-"""The hospital's pictures as a PyTorch dataset, for the three programs in this folder."""
+"""The hospital's pictures as a PyTorch dataset, and their scores, for the three programs in this folder."""
 
 import torch
 from torch import nn
@@ -21,6 +21,18 @@ class Pictures(torch.utils.data.Dataset):
         image = nn.functional.adaptive_avg_pool2d(torch.from_numpy(case.read().image[..., 0]), SIZE)
         (label,) = case.classes.values()
         return dict(zip(self.keys, ((image - image.mean()) / (image.std() + 1e-6), label), strict=True))
+
+
+def score(predict, cases, device):
+    """Return accuracy and AUC. The hub pools the AUC over all hospitals' cases, so a hospital may lack a class."""
+    probabilities, labels = [], []
+    for batch in torch.utils.data.DataLoader(Pictures(cases), batch_size=16):
+        probabilities += predict(batch["image"].to(device)).float().softmax(1).tolist()
+        labels += batch["label"].tolist()
+    (classes,) = fedward.job().classes.values()
+    names = [case.name for case in cases]
+    patients = [case.patient for case in cases]
+    return fedward.classification(probabilities, labels, cases=names, patients=patients, classes=classes)
 
 
 def channels_and_classes():

@@ -5,7 +5,7 @@
 
 import peft
 import transformers
-from pictures import SIZE, Pictures, channels_and_classes
+from pictures import SIZE, Pictures, channels_and_classes, score
 
 import fedward
 
@@ -18,10 +18,6 @@ def build_model():
     config = transformers.ViTConfig(image_size=SIZE, patch_size=8, num_channels=channels, num_labels=classes, **sizes)
     lora = peft.LoraConfig(r=4, target_modules=r".*\.(query|value|q_proj|v_proj)", modules_to_save=["classifier"])
     return peft.get_peft_model(transformers.ViTForImageClassification(config), lora)
-
-
-def accuracy(result):
-    return {"accuracy": (result.predictions.argmax(1) == result.label_ids).mean()}
 
 
 def main():
@@ -44,14 +40,15 @@ def main():
         report_to="none",
         disable_tqdm=True,
     )
-    trainer = transformers.Trainer(
-        model,
-        arguments,
-        train_dataset=Pictures(cases.training, KEYS),
-        eval_dataset=Pictures(cases.validation, KEYS),
-        compute_metrics=accuracy,
-    )
-    fedward.transformers.train(federation, trainer, test=Pictures(cases.test, KEYS))
+    trainer = transformers.Trainer(model, arguments, train_dataset=Pictures(cases.training, KEYS))
+
+    def predict(images):
+        return model(pixel_values=images).logits
+
+    def evaluate(tests):
+        return score(predict, cases.test if tests else cases.validation, arguments.device)
+
+    fedward.transformers.train(federation, trainer, evaluate=evaluate)
 
 
 if __name__ == "__main__":

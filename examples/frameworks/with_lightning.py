@@ -5,7 +5,7 @@
 
 import lightning
 import torch
-from pictures import Pictures, small_network
+from pictures import Pictures, score, small_network
 from torch.utils.data import DataLoader
 
 import fedward
@@ -18,10 +18,6 @@ class Classifier(lightning.LightningModule):
 
     def training_step(self, batch):
         return torch.nn.functional.cross_entropy(self.network(batch["image"]), batch["label"])
-
-    def validation_step(self, batch):
-        is_correct = self.network(batch["image"]).argmax(1) == batch["label"]
-        self.log("accuracy", is_correct.float().mean(), batch_size=len(is_correct))
 
     def configure_optimizers(self):
         optimizer = torch.optim.AdamW(self.parameters())
@@ -37,20 +33,18 @@ class Data(lightning.LightningDataModule):
     def train_dataloader(self):
         return DataLoader(Pictures(self.cases.training), batch_size=4, shuffle=True)
 
-    def val_dataloader(self):
-        return DataLoader(Pictures(self.cases.validation), batch_size=16)
-
-    def test_dataloader(self):
-        return DataLoader(Pictures(self.cases.test), batch_size=16)
-
 
 def main():
     lightning.seed_everything(fedward.job().plan["seed"])
     model = Classifier()
     federation = fedward.connect(model)
-    data = Data(federation.cases())
+    cases = federation.cases()
+
+    def evaluate(tests):
+        return score(model.network, cases.test if tests else cases.validation, model.device)
+
     trainer = lightning.Trainer(devices=1, logger=False, enable_checkpointing=False, enable_progress_bar=False)
-    fedward.lightning.fit(federation, trainer, model, data, test=data.test_dataloader)
+    fedward.lightning.fit(federation, trainer, model, Data(cases), evaluate=evaluate)
 
 
 if __name__ == "__main__":

@@ -31,10 +31,11 @@ from fedward.models import (
 )
 from fedward.submissions import REPEATED_REMEDY, Submissions
 from fedward_protocol.advice import Advice
+from fedward_protocol.default_cap import CAPPED_WARNING, MOST_SAMPLES, is_capped_by_default
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.files import FileDigest, digest_file, refusing_when_full
 from fedward_protocol.normalisation import local_tensors, with_valid_variances
-from fedward_protocol.plan import Encoding
+from fedward_protocol.plan import Encoding, Plan
 from fedward_protocol.plan import Model as ModelSettings
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, TensorFile, Values, read_tensors, write_tensors
@@ -63,6 +64,10 @@ NO_PROXIMAL_TERM_WARNING = Advice(
     "the program has a penalty of its own",
     "add task.proximal_term(model) to the loss",
 )
+NOT_FINITE = "metrics-not-finite"
+"""The name of a file in the state folder that lists the metrics which were not finite in the latest validation."""
+CAPPED = "weight-capped"
+"""The name of an empty file in the state folder of a program whose samples secure aggregation has capped."""
 
 _SHA256 = re.compile("[0-9a-f]{64}")
 OVERWRITTEN = "buffers-overwritten"
@@ -76,6 +81,15 @@ def overwritten_warning(names: Iterable[str]) -> Advice:
         "global model's",
         "keep a site's own values outside the model, or in a buffer with persistent=False",
     )
+
+
+def warn_of_changed_buffers(model: Model, before: Arrays, state: Path) -> None:
+    """Warn once of each buffer that the program has set since `copy_buffers`, and that loading is about to replace."""
+    file = state / OVERWRITTEN
+    known = file.read_text(encoding="utf-8").splitlines() if file.exists() else []
+    if names := [name for name in changed_buffers(model, before) if name not in known]:
+        warnings.warn(overwritten_warning(names), stacklevel=4)
+        file.write_text("\n".join([*known, *names]), encoding="utf-8")
 
 
 def tensor_settings(current: Job) -> ModelSettings:
@@ -147,9 +161,7 @@ class Exchange:
         if self._model_round or self._may_have_own_weights:
             # A restarted program may have restored the buffers from a checkpoint.
             return
-        if names := changed_buffers(model, at_connect):
-            warnings.warn(overwritten_warning(names), stacklevel=3)
-            (self._job.state / OVERWRITTEN).write_text("\n".join(names), encoding="utf-8")
+        warn_of_changed_buffers(model, at_connect, self._job.state)
 
     def expect_reload(self) -> None:
         """Note that the program resumes from a checkpoint, which may replace the weights that it has loaded."""
@@ -164,6 +176,15 @@ class Exchange:
         # The built-in training loops add the term themselves.
         if plan["model"].get("script") and plan["training"]["proximal"] and not has_used_proximal_term:
             self._warn(NO_PROXIMAL_TERM, NO_PROXIMAL_TERM_WARNING)
+
+    def check_weight(self, samples: int) -> None:
+        """Warn if secure aggregation caps the site's weight, although the job sets no `training.weightCap`."""
+        if samples > MOST_SAMPLES and is_capped_by_default(Plan.model_validate(self._job.plan), samples):
+            self._warn(CAPPED, CAPPED_WARNING)
+
+    def note_not_finite(self, metrics: Iterable[str]) -> None:
+        """Store which metrics of a validation are not finite, for `fedward run` to report if no site has them."""
+        (self._job.state / NOT_FINITE).write_text("\n".join(metrics), encoding="utf-8")
 
     def check_loaded(self, model: Model) -> bool:
         """Return whether `model` got the round's global weights, and warn if it did not.

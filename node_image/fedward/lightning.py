@@ -9,6 +9,7 @@ import math
 import signal
 import threading
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ from fedward.frameworks.rounds import Evaluate, Rounds
 from fedward.frameworks.schedules import Snapshot, check_length, follows_metric
 from fedward.length import JobLength, job_length
 from fedward.models import unwrapped
+from fedward.task import Metric
 
 __all__ = ["fit"]
 
@@ -55,7 +57,8 @@ def fit(
         train_dataloaders, val_dataloaders, datamodule: as for `Trainer.fit`.
         test: the loader of the test cases, a function that returns it, or a datamodule with a `test_dataloader`.
         evaluate: computes the metrics instead of `validation_step`, for example with `per_case`. Its argument is true
-            for the test cases, and false for the validation cases.
+            for the test cases, and false for the validation cases. It must call the model directly, which is then on
+            the Trainer's device.
 
     Raises:
         RefusedError: the Trainer or the job has a setting that cannot work; the message names the remedy.
@@ -66,7 +69,10 @@ def fit(
     _check_strategy(package, trainer)
     if isinstance(train_dataloaders, package.LightningDataModule):
         train_dataloaders, datamodule = None, train_dataloaders
-    evaluate = evaluate or Scorer(package, trainer, unwrapped(model), val_dataloaders, datamodule, test)
+    if evaluate is None:
+        evaluate = Scorer(package, trainer, unwrapped(model), val_dataloaders, datamodule, test)
+    else:
+        evaluate = partial(_evaluate_on_device, trainer, model, evaluate)
     rounds = Rounds(federation, model, evaluate)
     stated = JobLength(max(trainer.max_epochs or 0, 0), max(trainer.max_steps, 0))
     # Lightning 2.6 loads only tensors by default. This checkpoint is the program's own.
@@ -83,6 +89,12 @@ def fit(
             trainer.callbacks.remove(callback)
 
     rounds.serve(train)
+
+
+def _evaluate_on_device(trainer: Any, model: Any, evaluate: Evaluate, tests: bool) -> Mapping[str, Metric]:
+    """Call a script's function with the model on the Trainer's device. Outside `fit`, Lightning keeps it on the CPU."""
+    unwrapped(model).to(trainer.strategy.root_device)
+    return evaluate(tests)
 
 
 def _package_of(trainer: Any) -> Any:
@@ -175,6 +187,7 @@ class _Exchange:
         self._rounds.start()
 
     def on_train_epoch_start(self, trainer: Any, _model: Any) -> None:
+        self._rounds.undo_start_hooks()
         if self._random_state is not None:  # only now, because the script's `on_train_start` may fix a seed
             set_random_state(self._random_state)
             self._random_state = None

@@ -225,4 +225,9 @@ def check_shapes(own: Mapping[str, Any], expected: Mapping[str, Any]) -> None:
         there = tuple(expected[name].shape) if name in expected else "missing"
         if here != there:
             detail = f"{name} is {here} in the program's model and {there} in the federation's"
+            if there == "missing":
+                detail += (
+                    "; create it before fedward.connect(), or keep a site's own values, such as class weights, in a "
+                    "buffer with persistent=False"
+                )
             raise RefusedError(Reason.TRAINING_FAILED, detail)

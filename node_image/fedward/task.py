@@ -229,6 +229,7 @@ class Task:
         if self.trains:
             self._check_samples(samples)
             self._exchange.check_training()
+            self._exchange.check_weight(samples)
             written = self._exchange.write(model)
             output = {"digest": written.digest.hex(), "nbytes": written.nbytes}
         self._enter(self._stage)
@@ -334,6 +335,7 @@ class Task:
             max_count = max(cases, len(metrics.single.cases))
 
         means = {}
+        not_finite = []
         for name, value in metrics.items():
             if isinstance(value, tuple):
                 total, count = value
@@ -355,6 +357,9 @@ class Task:
                 means[metric_name(name)] = (float(total), int(count))
             else:
                 warnings.warn(f"the metric {name} is {value}; it is left out", stacklevel=3)
+                not_finite.append(metric_name(name))
+        if metrics and not self.tests and self._job.plan["model"].get("script"):
+            self._exchange.note_not_finite(not_finite)
         self.check_metrics(metrics)
         return means
 

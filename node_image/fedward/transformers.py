@@ -203,6 +203,10 @@ class _Training:
         """Report a batch of the script's own validation."""
         self._rounds.keep_alive()
 
+    def undo_start_hooks(self) -> None:
+        """Replace what other callbacks have put into the model at the training's begin."""
+        self._rounds.undo_start_hooks()
+
     def exchange_if_due(self, state: Any) -> None:
         """End the round if all its steps are taken. The last round ends with the training."""
         task = self._rounds.task
@@ -316,6 +320,7 @@ class _Exchange:
         self._training.begin(state)
 
     def on_step_begin(self, _args: Any, state: Any, _control: Any, **_: Any) -> None:
+        self._training.undo_start_hooks()
         # Not at the end of a step, where the script's own evaluation and checkpoint are still to come.
         self._training.exchange_if_due(state)
 

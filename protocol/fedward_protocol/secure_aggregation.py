@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from numpy.typing import NDArray
 
+from fedward_protocol.default_cap import MOST_SAMPLES
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import PROFILES
@@ -32,9 +33,6 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, Layout, TensorFile, Values, blocks
 
 Words = NDArray[np.uint32]
-
-MOST_SAMPLES = 1024
-"""The most training cases with which a site is weighted, if the plan has no `weightCap`."""
 
 SHARED_NOISE_EXPONENT = 6
 """With shared noise, all tensors have the fixed-point range ±2 to this power.

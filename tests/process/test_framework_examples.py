@@ -1,10 +1,12 @@
 """The examples for Lightning, Transformers and MONAI's engines, in whole local runs."""
 
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from hack import pretend_gpu
 from tests import releases
 from tests.process.frameworks.sites import installed
 from tests.process.in_process import fedward
@@ -60,6 +62,31 @@ def test_an_external_site_tests_an_examples_model(data, tmp_path, example):
 
     tested = [score for score in scores_of(read_result(tmp_path)) if score.split != "validation"]
     assert {(score.site, score.metric) for score in tested} >= {("south", "accuracy")}
+
+
+@pytest.mark.parametrize("example", ["with_lightning.py", "with_hugging_face.py"])
+def test_an_example_pools_its_auc_on_a_gpu_although_a_hospital_lacks_a_class(data, tmp_path, example):
+    if missing := pretend_gpu.missing_prerequisite():
+        pytest.skip(missing)
+    shutil.copytree(data, tmp_path / "data")
+    shutil.rmtree(min(path for path in (tmp_path / "data/south").iterdir() if path.is_dir()))
+    sites = [f"--site={site}={tmp_path / 'data' / site}" for site in ("north", "south")]
+    options = [
+        "--target=class",
+        "--rounds=1",
+        "--test-fraction=0.2",
+        "--set=evaluation.metric=auc",
+        "--set=backoffLimit=0",
+    ]
+    command = [*releases.FEDWARD, "run", EXAMPLES / "frameworks" / example, *sites, *options, "--out", tmp_path / "out"]
+
+    subprocess.run(command, env=pretend_gpu.environment(tmp_path), check=True)
+
+    scores = [score for score in scores_of(read_result(tmp_path / "out")) if score.split == "test"]
+    cases = {(score.site, score.metric): score.cases for score in scores if score.value is not None}
+    assert ("south", "auc") not in cases
+    assert cases["", "auc"] == cases["north", "accuracy"] + cases["south", "accuracy"]
+    assert "BadMetrics" not in codes(tmp_path / "out")
 
 
 def test_a_run_reports_an_override_once_for_all_sites(data, tmp_path):

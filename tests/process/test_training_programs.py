@@ -361,6 +361,19 @@ async def test_only_a_program_that_keeps_crashing_asks_for_a_fresh_pod(tmp_path,
             await program.run(round_of(tmp_path, 1), lambda progress: None)
 
 
+@pytest.mark.parametrize("metric", ["auc", pytest.param("accuracy", marks=pytest.mark.thorough)])
+def test_a_run_names_a_capped_site_and_a_metric_that_is_nan_everywhere(tmp_path, metric):
+    text = SMALL.format(work="model['w'] += 0.01").replace("0.5}", "0.5, 'auc': np.nan}")
+    text = text.replace("samples=3", "samples=2000 if federation.site.startswith('north') else 1024")
+    (tmp_path / "train.py").write_text(text)
+    settings = ("rounds.count=1", "aggregation={secure: true}", f"evaluation.metric={metric}")
+    result = federate(tmp_path, overrides=settings, program=tmp_path / "train.py")
+    assert [each.sites for each in result.findings if each.code == "WeightCapped"] == [("north",)]
+    (finding,) = [each for each in result.findings if each.code == "BadMetrics"]
+    assert "auc" in finding.message
+    assert "fedward.classification()" in finding.remedy
+
+
 def test_sites_write_into_their_own_folders_and_the_run_names_a_programs_mistakes(tmp_path, monkeypatch):
     (tmp_path / "code").mkdir()
     (tmp_path / "helpers.py").touch()

@@ -133,7 +133,9 @@ def result_of(
         detail = (
             f"no site reported {plan.evaluation.metric} (evaluation.metric), so validation did not select the model"
         )
-        unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
+        if plan.model.script:
+            detail = Advice(f"{detail}. It may have been NaN at every site", unchanged.NAN_REMEDY)
+        unmeasured.append(Problem.of(Reason.BAD_METRICS, detail))
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
         unmeasured.append(Problem.of(NOT_EVALUATED, _UNSCORED))
     if ending.state == "Completed" and evaluations:

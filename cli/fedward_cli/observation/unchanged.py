@@ -8,6 +8,8 @@ from pathlib import Path
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
 from fedward_protocol.advice import Advice
+from fedward_protocol.default_cap import CAPPED_WARNING, WEIGHT_CAPPED
+from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -21,6 +23,10 @@ _REPEATED = "WeightsRepeated"
 _OVERWRITTEN = "BuffersOverwritten"
 _TRAINER_SETTINGS = "TrainerSettings"
 _SHOWN_ROUNDS = 5
+NAN_REMEDY = (
+    "an AUC is NaN at each site that lacks a class, so submit fedward.classification(), which pools all sites' cases; "
+    "with Lightning or Transformers, return it from evaluate="
+)
 
 
 def of_federation(closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
@@ -63,8 +69,9 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
     from fedward.submissions import REPEATED_REMEDY, Submissions
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
-    for site in sites:
-        state = folder.program(site)
+    states = {site: folder.program(site) for site in sites}
+    yield from _of_metrics(folder, [state / exchange.NOT_FINITE for state in states.values()])
+    for site, state in states.items():
         if rounds := [number for number in changed if (state / f"{exchange.UNCHANGED}{number}").exists()]:
             yield _problem(rounds, exchange.UNCHANGED_REMEDY, site)
         if rounds := Submissions(state).repeated_rounds():
@@ -79,9 +86,23 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
             yield Problem.of(_NOT_RELOADED, exchange.NOT_RELOADED_WARNING, site=site)
         if (state / exchange.NO_PROXIMAL_TERM).exists():
             yield Problem.of(_PROXIMAL_IGNORED, exchange.NO_PROXIMAL_TERM_WARNING, site=site)
+        if (state / exchange.CAPPED).exists():
+            yield Problem.of(WEIGHT_CAPPED, CAPPED_WARNING, site=site)
         for advice in read_notes(state):
             yield Problem.of(_TRAINER_SETTINGS, advice, site=site)
         yield from _of_working_folder(state, site)
+
+
+def _of_metrics(folder: Folder, files: Iterable[Path]) -> Iterator[Problem]:
+    """Yield a warning about the metrics that all validating sites list in their `files` as not finite."""
+    by_site = [set(file.read_text(encoding="utf-8").split()) for file in files if file.exists()]
+    if not by_site:
+        return
+    names = set.intersection(*by_site)
+    names.discard(folder.read_plan().evaluation.metric)  # the hub reports that one, also on a cluster
+    if names:
+        statement = f"the program's {listed(sorted(names))} was NaN or infinite at every site, and is left out"
+        yield Problem.of(Reason.BAD_METRICS, Advice(statement, NAN_REMEDY))
 
 
 def _of_working_folder(state: Path, site: str) -> Iterator[Problem]:

@@ -1,8 +1,9 @@
 """Answer a site's tasks from inside one training of a framework.
 
 The training runs once for the whole job, so whatever a script does at its start or end happens once. The framework's
-callback calls `Rounds.start`, then `step` after each optimiser step, `exchange` between two rounds, and `end`. Only if
-the next task does not continue the training, as after a missed round, is it left and resumed from a checkpoint.
+callback calls `Rounds.start`, `undo_start_hooks` before the first step, `step` after each optimiser step, `exchange`
+between two rounds, and `end`. Only if the next task does not continue the training, as after a missed round, is it left
+and resumed from a checkpoint.
 """
 
 from __future__ import annotations
@@ -19,12 +20,13 @@ import torch
 
 from fedward.checkpoints import SCHEDULE_FOLLOWS_JOB
 from fedward.client import Federation
+from fedward.exchange import warn_of_changed_buffers
 from fedward.frameworks.checks import check_seed, refuse, warn_if_cut_short
 from fedward.frameworks.notes import note
 from fedward.frameworks.randomness import diverge
 from fedward.frameworks.scoring import Checksums, evaluating, watching_for_copies
 from fedward.job_file import job
-from fedward.models import Arrays, load_into, part_of
+from fedward.models import Arrays, copy_buffers, load_into, part_of
 from fedward.task import Metric, Task
 
 Evaluate: TypeAlias = Callable[[bool], Mapping[str, Metric]]
@@ -36,6 +38,22 @@ _WATCHED_SCORINGS = 2
 
 class _InterruptedError(Exception):
     """The next task does not continue the running training."""
+
+
+class _Loaded:
+    """A model that has just got the global weights, to which a script's hooks may then give other values."""
+
+    def __init__(self, model: torch.nn.Module) -> None:
+        self._model = model
+        self._checksums = Checksums(model)
+        self._buffers = copy_buffers(model)
+
+    def warn_of_changes(self) -> None:
+        """Warn of the parameters and buffers that have changed, before the global model replaces them."""
+        if any(map(self._checksums.has_changed, self._model.parameters())):
+            statement = "the weights that the script sets in its hooks are replaced by the global model"
+            note("initial-weights", statement, "set them before fedward.connect(), or use model.initial")
+        warn_of_changed_buffers(self._model, self._buffers, job().state)
 
 
 def lacks_cases(federation: Federation, *, tests: bool) -> bool:
@@ -65,7 +83,7 @@ class Rounds:
         self._has_started = False
         self._checkpoint = ExitStack()
         self._previous: Path | None = None
-        self._loaded: Checksums | None = None
+        self._loaded: _Loaded | None = None
         self._metrics: Mapping[str, Metric] = {}
         self._frozen: Arrays = {}
         self._scorings = 0
@@ -81,7 +99,8 @@ class Rounds:
                 self._answer_evaluation()
                 continue
             self.task.load(self._model)  # callbacks copy the model before `start`
-            self._loaded = Checksums(self._model) if self.task.round == 1 else None
+            # A checkpoint replaces the weights too, which would look like the work of a hook.
+            self._loaded = _Loaded(self._model) if self._previous is None else None
             self._has_started = False
             with suppress(_InterruptedError):
                 train(self._previous)
@@ -98,14 +117,24 @@ class Rounds:
     def start(self) -> None:
         """Begin a training's first round, after the framework has restored its checkpoint."""
         self._has_started = True
+        if self.task.round == 1:
+            check_seed()
         if self._loaded is not None:
-            self._check_start(self._loaded)
+            self._loaded.warn_of_changes()
         if self.task.round > 1 and self._previous is None:
             statement = "a site had no checkpoint of an earlier round, so its optimiser started again"
             note("checkpoint", statement, "unless the site has joined late, give it a state volume")
             # The script's own seed would repeat the random numbers of round 1.
             diverge(self.task.seed + int(os.environ.get("RANK", "0")))
         self._begin()
+        self._loaded = _Loaded(self._model)
+
+    def undo_start_hooks(self) -> None:
+        """Load the global model again, once after `start`, because the script's hooks for that moment follow ours."""
+        if self._loaded is not None:
+            self._loaded.warn_of_changes()
+            self._loaded = None
+            self.task.load(self._model)
 
     def step(self, fraction: float, loss: float) -> None:
         """Report an optimiser step, and leave the training if the round's result is no longer wanted."""
@@ -136,12 +165,6 @@ class Rounds:
         The average of a constant differs from it by rounding, which `model.trainable` would refuse as training.
         """
         self._frozen = self.task._exchange.intact_frozen(self._model)
-
-    def _check_start(self, loaded: Checksums) -> None:
-        check_seed()
-        if any(map(loaded.has_changed, self._model.parameters())):
-            statement = "the weights that the script sets in its hooks are replaced by the job's initial model"
-            note("initial-weights", statement, "set them before fedward.connect(), or use model.initial")
 
     def _begin(self) -> None:
         self.task.load(self._model)

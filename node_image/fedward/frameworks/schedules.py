@@ -83,10 +83,13 @@ def check_length(stated: JobLength, schedulers: Iterable[tuple[Any, float | None
 
 
 def _length_of(scheduler: Any) -> int | None:
-    """Return after how many steps a schedule of PyTorch or Transformers ends; None if it does not show that."""
+    """Return after how many steps a schedule of PyTorch, MONAI or Transformers ends; None if it does not show that."""
+    if milestones := getattr(scheduler, "_milestones", None):  # SequentialLR, whose last part starts from step 0
+        last = _length_of(scheduler._schedulers[-1])
+        return None if last is None else int(milestones[-1]) + last
     if type(scheduler).__name__ == "PolynomialLR":  # other schedulers mean a warm-up by `total_iters`
         return int(scheduler.total_iters)
-    for name in ("T_max", "total_steps"):
+    for name in ("T_max", "total_steps", "t_total"):
         if hasattr(scheduler, name):
             return int(getattr(scheduler, name))
     for function in getattr(scheduler, "lr_lambdas", ()):

@@ -5,7 +5,19 @@ import importlib
 import signal
 
 import torch
-from script_parts import FOLDER, OPTIONS, PLAIN, connect, network, pause_if_asked, record, rows, save
+from script_parts import (
+    FOLDER,
+    OPTIONS,
+    PLAIN,
+    add_buffers,
+    connect,
+    network,
+    pause_if_asked,
+    record,
+    rows,
+    save,
+    set_in_start_hook,
+)
 from torch.optim import lr_scheduler
 from torch.utils.data import DataLoader
 
@@ -18,6 +30,7 @@ class Model(pl.LightningModule):
     def __init__(self):
         super().__init__()
         self.network = network()
+        add_buffers(self)
         self.automatic_optimization = not OPTIONS.get("manual")
         self.outside = [copy.deepcopy(self.network).eval()]
         self.network[0].requires_grad_(not OPTIONS.get("frozen"))
@@ -25,8 +38,13 @@ class Model(pl.LightningModule):
     def setup(self, stage):
         if OPTIONS.get("weights_in_hook") and stage == "fit":
             torch.nn.init.zeros_(self.network[0].weight)
+        if OPTIONS.get("buffer") == "setup":
+            self.class_weight = torch.tensor([9.0])
         if OPTIONS.get("compiles") == "part" and stage == "fit":
             self.network = torch.compile(self.network, backend="eager")
+
+    def on_train_start(self):
+        set_in_start_hook(self)
 
     def training_step(self, batch):
         pause_if_asked()
@@ -55,6 +73,14 @@ class Model(pl.LightningModule):
 
     def configure_optimizers(self):
         optimizer = torch.optim.AdamW(self.parameters(), 0.05)
+        if "after_warm_up" in OPTIONS:
+            cosine = lr_scheduler.CosineAnnealingLR(optimizer, OPTIONS["after_warm_up"])
+            parts = [lr_scheduler.LinearLR(optimizer, 0.1, total_iters=3), cosine]
+            return [optimizer], [lr_scheduler.SequentialLR(optimizer, parts, [3])]
+        if "monai_epochs" in OPTIONS:
+            from monai.optimizers import WarmupCosineSchedule
+
+            return [optimizer], [WarmupCosineSchedule(optimizer, 1, OPTIONS["monai_epochs"])]
         if "schedule_epochs" in OPTIONS:
             return [optimizer], [lr_scheduler.CosineAnnealingLR(optimizer, OPTIONS["schedule_epochs"])]
         if OPTIONS.get("two_schedulers"):

@@ -31,6 +31,19 @@ def network():
     return torch.nn.Sequential(*layers, torch.nn.Flatten(0))
 
 
+def add_buffers(model):
+    if OPTIONS.get("buffer"):
+        model.register_buffer("class_weight", torch.ones(1))
+
+
+def set_in_start_hook(model):
+    """Change the model as a script does that loads weights, or sets class weights, when its training starts."""
+    if OPTIONS.get("weights_at_start") and not PLAIN:
+        torch.nn.init.zeros_(model.network[0].weight)
+    if OPTIONS.get("buffer") == "start":
+        model.class_weight.fill_(9)
+
+
 def connect(model):
     federation = fedward.connect(model, training_cases=len(rows("training")), validation_cases=len(rows("validation")))
     federation.test_cases = len(rows("test"))

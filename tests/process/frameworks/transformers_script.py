@@ -5,7 +5,19 @@ import signal
 
 import torch
 import transformers
-from script_parts import FOLDER, OPTIONS, PLAIN, connect, network, pause_if_asked, record, rows, save
+from script_parts import (
+    FOLDER,
+    OPTIONS,
+    PLAIN,
+    add_buffers,
+    connect,
+    network,
+    pause_if_asked,
+    record,
+    rows,
+    save,
+    set_in_start_hook,
+)
 
 import fedward
 
@@ -14,6 +26,7 @@ class Model(torch.nn.Module):
     def __init__(self):
         super().__init__()
         self.network = network()
+        add_buffers(self)
         self.outside = [copy.deepcopy(self.network).eval()]
 
     def forward(self, x, labels):
@@ -26,6 +39,9 @@ class Model(torch.nn.Module):
 
 
 class Callback(transformers.TrainerCallback):
+    def on_train_begin(self, _args, _state, _control, model, **_):
+        set_in_start_hook(model)
+
     def on_pre_optimizer_step(self, _args, _state, _control, optimizer, **_):
         record("rates", optimizer.param_groups[0]["lr"])
 

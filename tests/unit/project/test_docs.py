@@ -262,5 +262,5 @@ def test_the_readmes_job_gets_a_plan_with_secure_aggregation():
 @pytest.mark.parametrize(("call", "example"), [("lightning.fit", "lightning"), ("transformers.train", "hugging_face")])
 def test_the_manuals_call_for_a_framework_is_that_of_the_tested_example(call, example):
     page = (ROOT / "docs/how-to/lightning-and-transformers.md").read_text()
-    line = re.findall(rf"(?m)^\+(fedward\.{call}\(.*)$", page)[0]
+    line = re.findall(rf"fedward\.{call}\(.*evaluate=evaluate\)", page)[0]
     assert line in (ROOT / f"examples/frameworks/with_{example}.py").read_text()
