@@ -79,7 +79,8 @@ def test_the_review_lists_all_that_the_audit_log_shows_leaving(study):
         if value is not None and fact not in STAYS_OR_NAMES_THE_JOB | CHOSEN_BY_THE_GATEWAY
     )
     listed = list(what_leaves(account_of(plan, "north", None)))
-    assert {fact for each in listed for fact in each.facts} - {"histograms", "reason", "traits"} == set(logged)
+    in_other_jobs = {"histograms", "reason", "traits", "validation_revision"}
+    assert {fact for each in listed for fact in each.facts} - in_other_jobs == set(logged)
     for fact in ("digest", "samples", "loss", "metrics", "moments"):
         assert sum(each.most for each in listed if fact in each.facts) == logged[fact]
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of
@@ -17,9 +16,6 @@ from fedward_cli.records import Record, parse, write_record
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
-
-if TYPE_CHECKING:
-    from fedward_cli.data.changes import DataFiles
 
 
 class _Start(Record):
@@ -76,17 +72,9 @@ def training_data(run: Folder, plan: Plan) -> dict[str, UsedData]:
     return datasets
 
 
-def has_data_of(run: Folder, site: str, folder: Path) -> bool:
-    """Return whether a folder now holds exactly the data that a run has used at a site."""
-    from fedward_cli.data.changes import DataFiles
-
-    digest = stored_digest(run, site)
-    return bool(digest) and DataFiles(folder, run.out).are_same_as(digest)
-
-
-def record_start(run: Folder, site: str, files: DataFiles) -> None:
-    """Record the data that a site is about to read."""
-    start = _Start(digest=files.digest(), pooled={name: each.digest() for name, each in files.sites.items()})
+def record_start(run: Folder, site: str, digest: str, pooled: dict[str, str]) -> None:
+    """Record the data that a site is about to read, by their digest and by those of the sites pooled in them."""
+    start = _Start(digest=digest, pooled=pooled)
     write_record(_start_path(run, site), start)
     write_file(digest_path(run, site), start.digest)
 

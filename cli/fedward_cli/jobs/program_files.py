@@ -12,7 +12,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_protocol.bundle import MOST_NBYTES
-from fedward_protocol.plan import Script
+from fedward_protocol.plan import Plan, Script
 from fedward_protocol.plan.model import INCLUDED_PATH
 from fedward_protocol.program_syntax import parse_source, syntax_nodes
 
@@ -140,6 +140,14 @@ def asks_for_cases(files: Mapping[str, str]) -> bool:
             case ast.Call(func=ast.Attribute(value=receiver, attr="cases"), args=[]):
                 receivers.add(_last_name(receiver))
     return not federations.isdisjoint(receivers)
+
+
+def cohort_covers_labels(plan: Plan) -> bool:
+    """Return whether a job's cohorts show any change of its labels. A program may take them from any file or column."""
+    script = plan.model.script
+    if script is None:
+        return plan.model.is_built_in
+    return asks_for_cases(script.files) and not any(".column(" in source for source in script.files.values())
 
 
 def never_asks_for_cases(files: Mapping[str, str]) -> bool:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, plan_fields
-from fedward_cli.folders.run_data import has_data_of
 from fedward_cli.folders.trained_model import after_move
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.local.outdated import has_data_of
 from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, parse, write_record
 from fedward_protocol.files import write_file
 from fedward_protocol.plan.effects import SplitEffect, effect_of

@@ -8,25 +8,21 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Iterable, Iterator
-from pathlib import Path
+from collections.abc import Iterator
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import cohort_of as cohort_of
+from fedward_cli.folders.run_cohorts import key_file as key_file
+from fedward_cli.folders.run_cohorts import members_by_name as members_by_name
 from fedward_cli.folders.trained_model import initial_weights_of, runs_behind
-from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, pseudonym, sealed
+from fedward_protocol.datasets.cohort import KEY_NBYTES
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
 
 SCORED_AFTER_TRAINING = "ScoredAfterTraining"
-
-
-def key_file(folder: Folder) -> Path:
-    """Return the path of the key with which a run's cohorts pseudonymise patients."""
-    return folder.job_token("any").with_name(KEY_FILE)
 
 
 def ensure_key(folder: Folder) -> None:
@@ -53,36 +49,6 @@ def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
     for site in plan.sites:
         for note in cohort_of(folder, site).notes():
             yield Problem.of(DATA_CHANGED, note, site=site)
-
-
-def members_by_name(run: Folder, cases: Iterable[tuple[str, str]]) -> dict[tuple[str, str], Member]:
-    """Return the member of a run's cohorts for each of these cases that has one. A case is its site and its name."""
-    if not key_file(run).exists():
-        return {}
-    key = key_file(run).read_bytes()
-    names = {(site, pseudonym(key, name)): name for site, name in cases}
-    members = ((site, each) for site in {site for site, _ in names} for each in cohort_of(run, site).members)
-    return {(site, names[site, each.case]): each for site, each in members if (site, each.case) in names}
-
-
-def cohort_covers_labels(plan: Plan) -> bool:
-    """Return whether a job's cohorts show any change of its labels. A program may take them from any file or column."""
-    script = plan.model.script
-    if script is None:
-        return plan.model.is_built_in
-    return asks_for_cases(script.files) and not any(".column(" in source for source in script.files.values())
-
-
-def contents_of(run: Folder, sites: Iterable[str]) -> set[str]:
-    """Return a digest of each case that a run has read at these sites. Other runs have the same for the same case."""
-    members = [each for site in sites for each in cohort_of(run, site).members if each.last_content]
-    key = key_file(run).read_bytes() if members else b""
-    return {sealed(key, each.case, each.last_content) for each in members}
-
-
-def cohort_of(run: Folder, site: str) -> Cohort:
-    """Return the cohort of a site of a local run, which has no members if the site has recorded none."""
-    return CohortFolder.of_trainer(run.trainer(site)).read_fixed()
 
 
 def earlier_runs(folder: Folder) -> Iterator[Folder]:

@@ -10,12 +10,18 @@ from fedward_cli.data.changes import DataFiles
 from fedward_cli.data.copies import changed_sources
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.run_data import digest_path, has_data_of, record_start, stored_digest
+from fedward_cli.folders.run_data import digest_path, record_start, stored_digest
 from fedward_cli.records import Problem, Result, read_result
 from fedward_cli.records.findings import RESULT_OUTDATED
 from fedward_cli.report.findings import write_result
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
+
+
+def has_data_of(run: Folder, site: str, folder: Path) -> bool:
+    """Return whether a folder now holds exactly the data that a run has used at a site."""
+    digest = stored_digest(run, site)
+    return bool(digest) and DataFiles(folder, run.out).are_same_as(digest)
 
 
 def changed_sites(folder: Folder, data: Mapping[str, Path]) -> list[str]:
@@ -43,7 +49,7 @@ def reading_data(folder: Folder, plan: Plan, data: Mapping[str, Path]) -> Iterat
     """
     listed = {site: DataFiles(root, folder.out) for site, root in data.items()}
     for site, files in listed.items():
-        record_start(folder, site, files)
+        record_start(folder, site, files.digest(), {name: each.digest() for name, each in files.sites.items()})
     try:
         yield
     finally:

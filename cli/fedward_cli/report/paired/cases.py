@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file, members_by_name
 from fedward_cli.folders.run_data import UsedData, used_datasets
 from fedward_cli.folders.trained_model import data_folders_of
-from fedward_cli.local.cohorts import cohort_covers_labels, key_file, members_by_name
+from fedward_cli.jobs.program_files import cohort_covers_labels
 from fedward_cli.records import Result, Split
 from fedward_protocol.datasets.cohort import Member, sealed
 from fedward_protocol.datasets.pools import is_pool, unpooled_name

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import contents_of
 from fedward_cli.folders.run_data import UsedData, training_data
-from fedward_cli.local.cohorts import contents_of
 from fedward_cli.records import Result
 from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
