@@ -10,6 +10,7 @@ from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.estimates.roc import pooled_auc
 from fedward_protocol.scores.estimates.thresholds import choose_thresholds
 from fedward_protocol.scores.overall import WITHHELD, mean_over_cases
+from fedward_protocol.scores.presence import is_healthy
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -45,6 +46,12 @@ def has_score(report: Evaluated, metric: str = "") -> bool:
     (summaries,) = _summaries([report])
     has_histograms = any(each != Histogram() for each in summaries.histograms.values())
     return bool(summaries.noisy) or (has_histograms and metric in (AUC, ""))
+
+
+def scores_only_healthy(reports: Sequence[Evaluated], metric: str) -> bool:
+    """Return whether a segmentation's metric comes only from sites at which no validation case has a region."""
+    scored = _summaries([report for report in reports if has_score(report, metric)])
+    return bool(scored) and all(is_healthy(each.presence) for each in scored)
 
 
 def thresholds(reports: Sequence[Evaluated]) -> dict[str, float]:

@@ -18,7 +18,7 @@ from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.overall import is_gain, is_kept, is_outdated
 from fedward_server import events
-from fedward_server.scores import Evaluated, combine, has_score
+from fedward_server.scores import Evaluated, combine, has_score, scores_only_healthy
 
 _FEW_ROUNDS = 2
 """An absence of so many rounds is brief, and models that are so far apart are equally far trained."""
@@ -101,6 +101,9 @@ class Candidate:
         metric = plan.evaluation.metric
         ordered = {site: reports[site] for site in plan.sites if site in reports}
         score = combine(list(ordered.values()), [metric]).get(metric) if metric else None
+        if scores_only_healthy(list(ordered.values()), metric):
+            # Every model with a false positive scores 0 there, so the untrained one would win the tie.
+            score = None
         scored: frozenset[str] = frozenset()
         if score is not None:
             scored = frozenset(site for site, report in ordered.items() if has_score(report, metric))

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from fedward_cli.records.metrics import Metrics
 from fedward_protocol.scores.clinical import FALSE_LESIONS, clinical_measure
-from fedward_protocol.scores.presence import DICE_PRESENT
+from fedward_protocol.scores.presence import is_healthy
 from fedward_protocol.scores.summaries import Summaries
 
 
@@ -42,6 +42,6 @@ class SiteEvaluation:
     def is_healthy(self) -> bool:
         """Whether a segmentation's scores show that none of the site's cases has a region."""
         if self.summaries.presence:
-            return DICE_PRESENT not in self.summaries.presence
+            return is_healthy(self.summaries.presence)
         # Under minCases, such a site sends only its false positives.
         return {clinical_measure(name) for name in self.scored} == {FALSE_LESIONS}

@@ -137,7 +137,7 @@ class SplitScores:
 
     def compared(self, site: str, metric: str, label: str = "") -> Score | None:
         """Return a score as `get` does, but a mean of classes only over `shared_classes`, so that sites compare."""
-        if self._result.regions and metric in MEASURES and self.is_healthy(site, label):
+        if self._result.regions and metric in MEASURES and self.is_healthy(site, label) and not self.is_healthy(""):
             return None  # only its false positives have such a score, which is always the worst possible
         score = self.get(site, metric, label)
         if score is None or score.statistic != "mean of classes" or not self.shared_classes:

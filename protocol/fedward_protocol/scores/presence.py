@@ -64,6 +64,11 @@ def presence_names(regions: Sequence[str]) -> list[str]:
     return [name_of(measure, region) for region in (ALL_REGIONS, *regions) for measure in BY_PRESENCE]
 
 
+def is_healthy(presence: Mapping[str, Moments]) -> bool:
+    """Return whether a site's sums show that none of its cases has a region. Without sums, that is unknown."""
+    return bool(presence) and DICE_PRESENT not in presence
+
+
 def summarise_by_presence(
     values: Mapping[str, Sequence[float]], drawn: Mapping[str, Sequence[bool | None]], patients: Sequence[str]
 ) -> dict[str, Moments]:
