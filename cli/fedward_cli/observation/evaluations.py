@@ -17,6 +17,7 @@ from fedward_protocol.scores.clinical import LESION_DEFINITION, OF_LESIONS, clin
 from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.overall import WITHHELD
+from fedward_protocol.scores.presence import is_healthy
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -137,6 +138,21 @@ def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
         )
     if metric not in history.status.metrics:
         yield f"no site reported the final model's {metric} on all its validation patients"
+
+
+def validated_only_healthy(plan: Plan, history: History) -> Iterator[str]:
+    """Yield a sentence if all of a segmentation's validation scores came from sites without any finding."""
+    metric = plan.evaluation.metric
+    scored = [each for each in history.records if metric in each.metrics and each.metrics[metric].count]
+    for record in scored:
+        summaries = history.summaries(record.evaluated_round or 0).get(record.site, Summaries())
+        if not is_healthy(summaries.presence):
+            return
+    if scored:
+        yield Advice(
+            "only healthy patients had a validation score, so validation did not select the model",
+            "raise data.validationFraction, so that a site validates on enough ill patients",
+        )
 
 
 def departures(history: History) -> Iterator[str]:

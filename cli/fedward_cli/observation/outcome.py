@@ -27,6 +27,7 @@ from fedward_cli.observation.evaluations import (
     gaps_of_samples,
     missing_test,
     untested_sites,
+    validated_only_healthy,
 )
 from fedward_cli.observation.observe import History
 from fedward_cli.records import (
@@ -139,6 +140,7 @@ def result_of(
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
         unmeasured.append(Problem.of(NOT_EVALUATED, _UNSCORED))
     if ending.state == "Completed" and evaluations:
+        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in validated_only_healthy(plan, history)]
         unfitted = status.best_sites.missing
         unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions, unfitted)]
         untested = [site for site in untested_sites(plan, evaluations) if site in unfitted]
