@@ -192,14 +192,18 @@ def does_not_blame_the_labels(job, _):
     assert not {site.label_code for site in progress.sites} & set(WARNINGS)
 
 
-def refuses_the_hospital_as_external(job, _):
-    with pytest.raises(InputError, match=f"trained on patients of {ABSENT}"):
-        evaluation_request(job.folder.out, [f"{ABSENT}={job.data[ABSENT]}"]).job()
+def takes_the_hospital_as_external_only_if_it_never_trained(job, _):
+    request = evaluation_request(job.folder.out, [f"{ABSENT}={job.data[ABSENT]}"])
+    if job.absence.rounds:
+        with pytest.raises(InputError, match=f"trained on patients of {ABSENT}"):
+            request.job()
+    else:
+        assert request.job().job.spec.evaluation.external_sites == (ABSENT,)
 
 
 def recognises_its_patients_later(job, out):
     later = _later_run(job, out)
-    assert len(overlap_with_ancestors(later, later.read_plan()).seen) > 0
+    assert bool(overlap_with_ancestors(later, later.read_plan()).seen) == bool(job.absence.rounds)
 
 
 def names_it_in_a_later_card(job, out):

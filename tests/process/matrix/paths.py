@@ -3,6 +3,7 @@
 import csv
 import functools
 import json
+import shutil
 from collections import defaultdict
 from pathlib import Path
 
@@ -86,6 +87,14 @@ def program(root, _):
 
 def program_without_labels(root, _):
     return _program_cases(root, regions=None, format="unlabelled")
+
+
+def program_without_labels_or_patients(root, out):
+    copy = shutil.copytree(root, out / "copy")
+    description = json.loads((copy / "dataset.json").read_text())
+    del description["patients"]
+    (copy / "dataset.json").write_text(json.dumps(description))
+    return program_without_labels(copy, out)
 
 
 def _program_cases(root, **data):

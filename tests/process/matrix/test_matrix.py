@@ -114,7 +114,10 @@ MATRIX = {
     "classification": TRAINING | {"missing mask": [used]},
     "lesions": TRAINING | {"missing mask": [unused, noted("LesionAbsent")]},
     "program": PLACEMENT,
-    "program_without_labels": PLACEMENT | {"missing mask": [used]},
+    # The dataset has an opt-out and names one patient, so every other scan may belong to whoever has opted out.
+    "program_without_labels": {rule: [unused] for rule in ROWS} | {"second visit": [with_original]},
+    "program_without_labels_or_patients": PLACEMENT
+    | {"missing mask": [used], "second visit": "Without declared patients, nothing links the visits."},
     "program_with_own_list": OWN_LIST,
     # A bundle has no test of its own, and folds divide only the other patients.
     "bundle": OWN_LIST | {"listed test case": [unused]},
@@ -138,7 +141,7 @@ MATRIX = {
 }
 
 JOBS = ["segmentation", "classification", "lesions", "bundle", "continuation"]
-JOBS += ["program", "program_without_labels", "program_with_own_list"]
+JOBS += ["program", "program_without_labels", "program_without_labels_or_patients", "program_with_own_list"]
 COMMANDS = {
     "data check": ["data_check", "lesion_check"],
     "data split": ["data_split"],
@@ -168,7 +171,7 @@ ABSENT_HOSPITAL = {
         absent.says_whom_the_model_has_seen,
         absent.describes_a_run_of_an_earlier_release,
     ],
-    "evaluate": [absent.refuses_the_hospital_as_external, absent.recognises_its_patients_later],
+    "evaluate": [absent.takes_the_hospital_as_external_only_if_it_never_trained, absent.recognises_its_patients_later],
     "watch": [absent.does_not_blame_the_labels],
     "models": [absent.warns_the_hospital],
 }
