@@ -264,3 +264,14 @@ def test_the_manuals_call_for_a_framework_is_that_of_the_tested_example(call, ex
     page = (ROOT / "docs/how-to/lightning-and-transformers.md").read_text()
     line = re.findall(rf"fedward\.{call}\(.*evaluate=evaluate\)", page)[0]
     assert line in (ROOT / f"examples/frameworks/with_{example}.py").read_text()
+
+
+def test_the_advisories_first_table_leads_to_every_section_with_a_row_for_a_release():
+    index, *sections = re.split(r"(?m)^## ", (ROOT / "docs/reference/advisories.md").read_text())
+    rows = re.compile(r"(?m)^\| (0\.\d+) \|(.*)")
+    linked = {(release, anchor) for release, row in rows.findall(index) for anchor in re.findall(r"\(#(.*?)\)", row)}
+    present = set()
+    for section in sections:
+        anchor = "-".join(re.findall(r"\w+", section.splitlines()[0].lower()))
+        present |= {(release, anchor) for release, _ in rows.findall(section)}
+    assert linked == present
