@@ -60,20 +60,13 @@ class Update:
 
 @dataclass(frozen=True, slots=True)
 class Updates:
-    """A round's updates in site order; iterating reads all of them once.
-
-    Yields the same block of every update: shape (sites, block).
-    """
+    """A round's updates in site order, which are read block by block."""
 
     updates: Sequence[Update]
     layout: Layout
 
     def __len__(self) -> int:
         return len(self.updates)
-
-    def __iter__(self) -> Iterator[list[Values]]:
-        for name, start, stop in self.blocks():
-            yield self.read(name, start, stop)
 
     def read(self, name: str, start: int, stop: int) -> list[Values]:
         """Return the flat elements start…stop of a tensor in each update."""
@@ -172,17 +165,20 @@ def krum(rule: Krum, updates: Updates) -> Combination:
     scores = np.sort(to_others, axis=1)[:, :neighbours].sum(axis=1)
     chosen = np.argsort(scores, kind="stable")[: rule.keep]  # ties go by site order
     shares = [1 / rule.keep if place in chosen else 0.0 for place in range(count)]
-    return Combination(shares, weighted_sum(shares))
+    return Combination(shares, weighted_sum(shares), _for_statistics(updates, shares))
 
 
 def squared_distances(updates: Updates) -> NDArray[np.float64]:
-    """Return the squared Euclidean distances of all pairs, shape (sites, sites).
+    """Return the squared Euclidean distances between the weights of all pairs, shape (sites, sites).
 
     Products of float32 are exact in float64, so a huge update blurs its own distances only.
     """
     products = np.zeros((len(updates), len(updates)))
-    for rows in updates:
-        wide = np.stack(rows, dtype=np.float64)
+    measured = weight_names(updates.layout)
+    for name, start, stop in updates.blocks():
+        if name not in measured:
+            continue
+        wide = np.stack(updates.read(name, start, stop), dtype=np.float64)
         products += wide @ wide.T
     # |a - b|² = |a|² + |b|² - 2 a·b
     squared_norms = np.diag(products)
@@ -195,7 +191,7 @@ def squared_distances(updates: Updates) -> NDArray[np.float64]:
 def norm_clipped_mean(rule: NormClippedMean, updates: Updates) -> Combination:
     """Weighted mean of updates whose L2 norm is clipped first (Sun et al., 2019).
 
-    The norm is the one that reports show. It leaves out statistics, so their median keeps one site from setting them.
+    The norm is the one that reports show, so it leaves out statistics.
     """
     measured = weight_names(updates.layout)
     shares = updates.shares()
@@ -203,11 +199,15 @@ def norm_clipped_mean(rule: NormClippedMean, updates: Updates) -> Combination:
     for update, share in zip(updates.updates, shares, strict=True):
         norm = norm_of(update.values, updates.layout, measured, is_precise=True)
         factors.append(share * (rule.max_norm / max(norm, rule.max_norm)))
+    return Combination(shares, weighted_sum(factors), _for_statistics(updates, shares))
+
+
+def _for_statistics(updates: Updates, shares: Sequence[float]) -> dict[str, Combine]:
+    """Return how a rule that measures only the weights combines statistics, so that a minority cannot set them."""
     middle = _mean_without_extremes(len(updates), (len(updates) - 1) // 2).combine
-    by_tensor = dict.fromkeys(updates.layout.offsets.keys() - measured, middle)
+    by_tensor = dict.fromkeys(filter(is_statistic, updates.layout.offsets), middle)
     # Profiles can only be read as weighted means, and change no prediction.
-    by_tensor |= dict.fromkeys(PROFILES, weighted_sum(shares))
-    return Combination(shares, weighted_sum(factors), by_tensor)
+    return by_tensor | dict.fromkeys(PROFILES, weighted_sum(shares))
 
 
 RULES: Mapping[type, Callable[[Any, Updates], Combination]] = {

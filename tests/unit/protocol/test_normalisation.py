@@ -8,7 +8,7 @@ from fedward.client import VARIABLE, Job
 from fedward.exchange import Exchange
 from fedward_node.gateway.updates.filters import filter_update
 from fedward_protocol.encodings.updates import open_update
-from fedward_protocol.plan import FedAvg, Model, NormClippedMean
+from fedward_protocol.plan import FedAvg, Krum, Model, NormClip, NormClippedMean
 from fedward_protocol.tensors import Layout, TensorFile, read_tensors, write_tensors
 from fedward_server.aggregation import Update, aggregate
 
@@ -43,6 +43,25 @@ def test_clipping_measures_only_the_weights_and_no_site_sets_the_statistics(tmp_
     rule = NormClippedMean(algorithm="NormClippedMean", max_norm=2)
     after = aggregated(tmp_path, rule, dict.fromkeys(names, (0,)), updates, [1, 1, 2])
     assert after == {"weight": [1.5], "n.running_mean": [200], "scan_profile": [4]}
+
+
+def test_krum_chooses_by_the_weights_and_no_site_sets_the_statistics(tmp_path):
+    # The faulty update has the most typical statistics, and the most typical update has faulty ones.
+    rows = ([[1], [100]], [[2], [1e6]], [[3], [-1000]], [[5], [1000]], [[-50], [200]])
+    updates = [dict(zip(("weight", "n.running_mean"), row, strict=True)) for row in rows]
+    model = {"weight": [0], "n.running_mean": [0]}
+    after = aggregated(tmp_path, Krum(algorithm="Krum", byzantine=1), model, updates, [1] * 5)
+    assert after == {"weight": [2], "n.running_mean": [200]}
+
+
+def test_a_hospitals_bound_covers_all_that_leaves_including_statistics(tmp_path):
+    write_tensors(tmp_path / "raw", arrays({"weight": [3], "n.running_mean": [4]}))
+    layout = Layout.read(tmp_path / "raw")
+    filter_update(
+        tmp_path / "raw", layout, [NormClip(name="normClip", max_norm=1)], "fp32", tmp_path / "left", bytes(32)
+    )
+    left = open_update(tmp_path / "left", layout, "fp32")
+    assert [left.read(name, 0, 1)[0] for name in ("weight", "n.running_mean")] == pytest.approx([0.6, 0.8])
 
 
 def exchange_of(folder, settings, number=1):
