@@ -16,6 +16,7 @@ from fedward_autoconfig.inputs.channels import unused_channels
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice
 from fedward_autoconfig.tasks import rules_of
+from fedward_autoconfig.training.methods import incomplete_fedbn_warning
 from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
@@ -56,6 +57,8 @@ def cautions(
                 "upgrade that site, or remove training.predictionChecks",
             )
         )
+    if incomplete_fedbn := incomplete_fedbn_warning(plan.model, capabilities):
+        warnings.append(incomplete_fedbn)
     known = list(sites)
     warnings += _other_channel_order(plan, known)
     if "auto" not in given.get("model", {}):

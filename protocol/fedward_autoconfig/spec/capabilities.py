@@ -163,6 +163,7 @@ class Capability(Enum):
     COMPACT_FEATURES = Requirement((0, 12), Provider.TRAINER, "features that take less memory")
     INITIAL_CHANNELS = Requirement((0, 12), Provider.BOTH, "channels that are kept by name", "training.initialChannels")
     INITIAL_TARGETS = Requirement((0, 12), Provider.BOTH, "classes that are kept by name", "training.initialTargets")
+    COMPLETE_FEDBN = Requirement((0, 12), Provider.TRAINER, "FedBN for layers of any name")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a job's spec, given as camelCase JSON, has a setting that needs this capability."""

@@ -16,6 +16,7 @@ from fedward_autoconfig.spec.capabilities import Capabilities, Capability, Obsta
 from fedward_autoconfig.spec.draft import Draft
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
+from fedward_protocol.plan import Model
 
 IMAGE = "registry.example.org/own:1"
 PRIVATE = {"differentialPrivacy": {"targetEpsilon": 3}}
@@ -85,6 +86,24 @@ def test_a_private_job_is_warned_if_a_site_or_its_metric_keeps_the_noise_from_it
     warnings = cautions({"model": {"auto": {}}, "data": {}}, plan, None, capabilities=Capabilities.of_sites(versions))
 
     assert [cause in each for each in warnings if "without noise" in each] == ([True] if cause else [])
+
+
+@pytest.mark.parametrize(
+    ("model", "oldest", "is_warned"),
+    [
+        ({"script": {"files": {"train.py": "pass"}}, "local": ["*.bn*"]}, "0.11.0", True),
+        ({"script": {"files": {"train.py": "pass"}}, "local": ["*.bn*"]}, "0.12.0", False),
+        ({"script": {"files": {"train.py": "pass"}}, "local": ["head.*"]}, "0.11.0", False),
+        ({"network": {"name": "ResNetUNet"}, "local": ["*.bn*"]}, "0.11.0", True),
+        ({"network": {"name": "ResNetUNet"}, "local": ["*.bn*", "*.downsample.1.*"]}, "0.11.0", False),
+    ],
+)
+def test_fedbn_is_warned_if_a_site_would_send_some_of_its_layers(model, oldest, is_warned):
+    plan = planned(PICTURES)[0].model_copy(update={"model": Model.model_validate(model)})
+
+    warnings = cautions({}, plan, None, capabilities=Capabilities.of_sites(["0.12.0", oldest]))
+
+    assert any("FedBN" in each for each in warnings) == is_warned
 
 
 @pytest.mark.parametrize("image", [None, IMAGE])

@@ -14,6 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.trained_model import open_model
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import resolve
+from fedward_protocol.normalisation import fedbn_header
 
 KUBECTL = """
 import pathlib, subprocess, sys
@@ -91,6 +92,20 @@ def test_the_researchers_file_completes_a_missed_delivery(tmp_path, get, command
     sent.write_bytes(WEIGHTS)
     get("--weights", sent)
     assert load_file(open_model(tmp_path / "out").weights)["head"].tolist() == [5, 5]
+
+
+@pytest.mark.parametrize(
+    ("kept", "first_variance"),
+    [(("bn1.running_var", "block.bn2.running_var"), 5), (("block.bn2.running_var",), 1)],
+    ids=["this release", "0.11"],
+)
+def test_a_sites_copy_has_the_layers_of_fedbn_that_its_release_has_kept(tmp_path, get, kept, first_variance):
+    shared = {name: np.ones(1, "f4") for name in ("bn1.running_var", "block.bn2.running_var")}
+    local = {"local.safetensors": save({name: np.full(1, 5, "f4") for name in kept})}
+    keep(tmp_path, liver_plan(local=("*.bn*",)), local, weights=save(shared, fedbn_header(["bn1.running_var"])))
+    get()
+    merged = load_file(tmp_path / "out/site-model.safetensors")
+    assert merged == {"bn1.running_var": first_variance, "block.bn2.running_var": 5}
 
 
 @pytest.mark.parametrize(("more", "code"), [({}, 1), ({"local.safetensors": WEIGHTS}, 2)])
