@@ -1,4 +1,4 @@
-"""A script's hooks for the start of a training neither replace the global model, nor lose their values in silence."""
+"""A script is warned if the global model replaces a buffer of its hooks, or if its schedule has another length."""
 
 import numpy as np
 import pytest
@@ -16,25 +16,9 @@ def versions(request, tmp_path_factory):
         yield
 
 
-@pytest.mark.parametrize("framework", ["lightning", "transformers"])
-async def test_the_global_model_wins_at_the_first_start_and_after_a_restart(tmp_path, framework):
-    site = Site(tmp_path, framework, weights_at_start=True)
-    site.train_plainly()  # without that hook
-
-    for rounds in ([1], [2, 3]):
-        async with site.running() as program:
-            for number in rounds:
-                await site.train(number)
-            await program.close(finished=False)
-
-    assert site.difference(3, "plain") == 0
-    (warning,) = site.warnings()
-    assert "model.initial" in warning
-
-
 @pytest.mark.parametrize(
     ("framework", "hook", "first_round"),
-    [("lightning", "setup", 1), ("lightning", "setup", 2), ("lightning", "start", 1), ("transformers", "start", 1)],
+    [("lightning", "setup", 2), ("lightning", "start", 1), ("transformers", "start", 2)],
 )
 async def test_a_buffer_that_a_hook_sets_is_replaced_with_a_warning(tmp_path, framework, hook, first_round):
     site = Site(tmp_path, framework, buffer=hook)

@@ -11,6 +11,7 @@ from tests import releases
 from tests.process.frameworks.sites import Site, installed, preloaded
 
 from fedward import forkserver
+from fedward.exchange import OVERWRITTEN
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
@@ -63,8 +64,8 @@ async def test_one_site_equals_plain_training_and_reports_the_global_models_metr
 @pytest.mark.extended
 @both
 async def test_a_program_that_is_killed_in_every_round_still_equals_plain_training(tmp_path, framework):
-    site = Site(tmp_path, framework)
-    site.train_plainly()
+    site = Site(tmp_path, framework, weights_at_start=True, buffer="setup" if framework == "lightning" else "start")
+    site.train_plainly()  # without those hooks, whose values the global model replaces at every start
 
     for number in (1, 2, 3):
         async with site.running() as program:
@@ -73,6 +74,9 @@ async def test_a_program_that_is_killed_in_every_round_still_equals_plain_traini
 
     assert site.difference(3, "plain") == 0
     assert not (tmp_path / "returned.jsonl").exists()
+    (warning,) = site.warnings()
+    assert "model.initial" in warning
+    assert (site.state / OVERWRITTEN).read_text() == "class_weight"
 
 
 @pytest.mark.extended
@@ -433,6 +437,7 @@ async def test_a_function_can_compute_the_metrics(tmp_path, framework):
         ("lightning", {"schedule_epochs": 600}, {}, "job_length()"),
         ("lightning", {"swaps_weights": True}, {}, "evaluate="),
         ("lightning", {"weights_in_hook": True}, {}, "model.initial"),
+        ("lightning", {"part_in_hook": True}, {}, "model.initial"),
         ("transformers", {"own_length": True}, {}, "3 epochs"),
         ("transformers", {"own_schedule": 3, "schedule_epochs": 600}, {}, "job_length()"),
         ("transformers", {"trainer": {"load_best_model_at_end": True}}, {}, "evaluation.metric"),

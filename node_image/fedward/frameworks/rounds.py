@@ -26,7 +26,7 @@ from fedward.frameworks.notes import note
 from fedward.frameworks.randomness import diverge
 from fedward.frameworks.scoring import Checksums, evaluating, watching_for_copies
 from fedward.job_file import job
-from fedward.models import Arrays, copy_buffers, load_into, part_of
+from fedward.models import Arrays, copy_buffers, load_into, named_like, part_of
 from fedward.task import Metric, Task
 
 Evaluate: TypeAlias = Callable[[bool], Mapping[str, Metric]]
@@ -45,12 +45,15 @@ class _Loaded:
 
     def __init__(self, model: torch.nn.Module) -> None:
         self._model = model
+        self._parameters = dict(model.named_parameters())
         self._checksums = Checksums(model)
         self._buffers = copy_buffers(model)
 
     def warn_of_changes(self) -> None:
         """Warn of the parameters and buffers that have changed, before the global model replaces them."""
-        if any(map(self._checksums.has_changed, self._model.parameters())):
+        # A hook may also have replaced a whole part, for example by a pretrained one.
+        now = named_like(dict(self._model.named_parameters()), self._parameters)
+        if any(self._checksums.has_changed(now[name], self._parameters.get(name)) for name in now):
             statement = "the weights that the script sets in its hooks are replaced by the global model"
             note("initial-weights", statement, "set them before fedward.connect(), or use model.initial")
         warn_of_changed_buffers(self._model, self._buffers, job().state)

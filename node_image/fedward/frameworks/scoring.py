@@ -32,11 +32,15 @@ class Checksums:
     def __init__(self, model: torch.nn.Module) -> None:
         self._sums = {parameter: (parameter.dtype, _sum(parameter)) for parameter in model.parameters()}
 
-    def has_changed(self, parameter: torch.nn.Parameter) -> bool:
-        """Return whether a parameter has other values now. A move to another device or precision is no change."""
-        if parameter not in self._sums:
+    def has_changed(self, parameter: torch.nn.Parameter, replaced: torch.nn.Parameter | None = None) -> bool:
+        """Return whether a parameter has other values than it had, or than the one had that it has `replaced`.
+
+        A move to another device or precision is no change.
+        """
+        known = parameter if replaced is None else replaced
+        if known not in self._sums:
             return False
-        dtype, before = self._sums[parameter]
+        dtype, before = self._sums[known]
         return dtype == parameter.dtype and not math.isclose(before, _sum(parameter), rel_tol=1e-9)
 
 

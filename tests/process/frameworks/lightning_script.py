@@ -38,7 +38,9 @@ class Model(pl.LightningModule):
     def setup(self, stage):
         if OPTIONS.get("weights_in_hook") and stage == "fit":
             torch.nn.init.zeros_(self.network[0].weight)
-        if OPTIONS.get("buffer") == "setup":
+        if OPTIONS.get("part_in_hook") and stage == "fit":
+            self.network[0] = torch.nn.Linear(3, 8)
+        if OPTIONS.get("buffer") == "setup" and not PLAIN:
             self.class_weight = torch.tensor([9.0])
         if OPTIONS.get("compiles") == "part" and stage == "fit":
             self.network = torch.compile(self.network, backend="eager")

@@ -40,7 +40,7 @@ def set_in_start_hook(model):
     """Change the model as a script does that loads weights, or sets class weights, when its training starts."""
     if OPTIONS.get("weights_at_start") and not PLAIN:
         torch.nn.init.zeros_(model.network[0].weight)
-    if OPTIONS.get("buffer") == "start":
+    if OPTIONS.get("buffer") == "start" and not PLAIN:
         model.class_weight.fill_(9)
 
 
