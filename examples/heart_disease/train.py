@@ -20,6 +20,7 @@ from torch.nn.utils import parameters_to_vector
 import fedward
 
 BATCH = 4
+COLUMNS = 14
 FEATURES = 13
 TRAINING_SHARE = 0.66
 NUMBERS = [0, 1, 3, 4, 5, 7, 8, 9]
@@ -33,9 +34,16 @@ parser.add_argument(
 options = parser.parse_args()
 
 
+def read_cell(text):
+    return np.nan if text.strip() == "?" else float(text)
+
+
 def read_table(file):
     """Return the features (patients, 13) and the diagnoses (patients,) of the rows that have all their values."""
-    table = np.genfromtxt(file, delimiter=",", missing_values="?")
+    # np.genfromtxt would take any unreadable cell for a missing value, and drop that patient.
+    table = np.loadtxt(file, delimiter=",", comments=None, quotechar='"', encoding="utf-8-sig", converters=read_cell)
+    if table.shape[1:] != (COLUMNS,):
+        raise ValueError(f"{file} is no table of {COLUMNS} columns; download UCI's file again")
     table = table[~np.isnan(table[:, [*NUMBERS, CHEST_PAIN, RESTING_ECG, DIAGNOSIS]]).any(axis=1)]
     # The categories are fixed, because a site's own would give the columns another meaning at each site.
     indicators = [table[:, [CHEST_PAIN]] == [2, 3, 4], table[:, [RESTING_ECG]] == [1, 2]]
