@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
 from itertools import zip_longest
 from pathlib import Path
 
@@ -33,6 +34,8 @@ class ScanDescriptions:
         folders = {scan.parent for scan in scans}
         self._with_scans = folders.union(*(folder.parents for folder in folders))
         self._apart: dict[Path, list[Description]] = {}
+        # Thousands of patients' folders can have the same description.
+        self._read = cache(_description_in)
 
     def of(self, folder: Path) -> Iterator[Description]:
         """Yield the descriptions that may apply to the scans in a folder, the nearest first.
@@ -44,7 +47,7 @@ class ScanDescriptions:
         """
         lineage = [folder, *folder.parents]
         root = next((each for each in reversed(lineage) if each in self._typed), folder)
-        yield from _read_in(lineage[: lineage.index(root) + 1])
+        yield from filter(None, map(self._read, lineage[: lineage.index(root) + 1]))
 
         if root in self._searched:
             if root not in self._apart:
@@ -54,7 +57,7 @@ class ScanDescriptions:
         # An input that is a link has two lines of parents.
         typed = self._typed.get(root, root)
         for parents in zip_longest(root.parents, typed.parents):
-            yield from _read_in(dict.fromkeys(filter(None, parents)))
+            yield from filter(None, map(self._read, dict.fromkeys(filter(None, parents))))
 
     def _apart_from_scans(self, root: Path) -> list[Description]:
         """Return the input's description if it lies in a folder without scans, such as meta/dataset.json.
@@ -78,9 +81,7 @@ def descriptions_in(root: Path) -> list[Path]:
     return sorted(paths, key=lambda path: len(path.parts), reverse=True)
 
 
-def _read_in(folders: Iterable[Path]) -> Iterator[Description]:
-    for folder in folders:
-        if not is_present(folder / DESCRIPTION):
-            continue
-        if description := read_own_description(folder / DESCRIPTION, CHANNEL_KEYS):
-            yield description
+def _description_in(folder: Path) -> Description | None:
+    if not is_present(folder / DESCRIPTION):
+        return None
+    return read_own_description(folder / DESCRIPTION, CHANNEL_KEYS)

@@ -317,7 +317,7 @@ def find_scans_of_any_layout(
     if known and scans:
         tested = [replace(case, label=None, masks={}, side=TEST) for case in known.test_cases if case.images]
         used = {path for case in (*known.cases, *known.test_cases) for path in case.files}
-        others = group_scans([path for path in images if path not in used], known.channels)
+        others = group_scans([path for path in images if path not in used], known.channels, root)
         folder = Folder(known.format, tuple(scans), known.channels, {}, test_cases=(*tested, *others), root=root)
         folder = replace(folder, unused={path: Unused.MASK for case in known.cases for path in case.files})
     elif images:
@@ -340,7 +340,7 @@ def _loose_scans(root: Path, description: Description, images: Sequence[Path], t
     scans = chosen_scans(root, scans, description)
     named = [cell for table in tables for row in table.rows for cell in row.cells]
     channels = tuple(description.channels.values()) or guess_channels(scans, named)
-    cases = group_scans(scans, channels)
+    cases = group_scans(scans, channels, root)
     notices = notice_about(
         [case.name for case in cases] if not description.channels and are_perhaps_frames(cases) else [],
         NoticeCode.CHANNELS_ASSUMED,

@@ -97,9 +97,12 @@ def _as_first_channel(scan: Case) -> Case:
     return scan
 
 
-def group_scans(files: Sequence[Path], channels: Sequence[str]) -> list[Case]:
-    """Group image files into scans, each with one file for all channels or a file per channel, and a distinct name."""
-    return with_distinct_names(_scans(without_unpacked(files), channels))
+def group_scans(files: Sequence[Path], channels: Sequence[str], root: Path | None = None) -> list[Case]:
+    """Group image files into scans, each with one file for all channels or a file per channel, and a distinct name.
+
+    A dataset.json below the dataset's folder `root` numbers the channels of the scans below it, as in `find_scans`.
+    """
+    return with_distinct_names(_scans(without_unpacked(files), channels, root=root))
 
 
 def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
@@ -169,14 +172,17 @@ def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[s
 
 
 def _scans(
-    files: Sequence[Path], channels: Sequence[str], descriptions: ScanDescriptions | None = None
+    files: Sequence[Path],
+    channels: Sequence[str],
+    descriptions: ScanDescriptions | None = None,
+    root: Path | None = None,
 ) -> list[tuple[Path, Case]]:
     channels = list(map(plain_channel, channels))
     groups: dict[Path, list[_Part]] = defaultdict(list)
     for path in files:
         scan, channel = _split_name(path, channels)
         groups[scan].append((channel, path))
-    beside = cache(partial(_numbering, channels=channels))
+    beside = cache(partial(_numbering, channels=channels, root=root))
     described = cache(partial(_described_numbering, channels=channels))
     found = []
     for scan, parts in groups.items():
@@ -297,8 +303,9 @@ def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | 
     return path, None
 
 
-def _numbering(folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
-    for parent in (folder, folder.parent):
+def _numbering(folder: Path, channels: Sequence[str], root: Path | None) -> Mapping[int, str]:
+    further = [each for each in folder.parent.parents if root in each.parents]
+    for parent in (folder, folder.parent, *further):
         if not is_present(parent / DESCRIPTION):
             continue
         description = read_own_description(parent / DESCRIPTION, CHANNEL_KEYS)

@@ -33,6 +33,7 @@ from fedward_imaging.datasets.splits.proposals import (
     proposed_splits,
     resolve,
 )
+from fedward_imaging.datasets.unread.nested_descriptions import nested_description_notices
 from fedward_imaging.datasets.unread.search import unread_description_notices
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
@@ -102,7 +103,9 @@ def settle(
         labelled = [case for case in folder.cases if not folder.is_unclassified(case)]
         doubts = shared_folder_notices(description.folder, labelled) or doubts
     files = files or walk(root)[0]
-    folder = replace(folder, notices=notices + doubts + unread_description_notices(root, files, description))
+    unread = unread_description_notices(root, files, description)
+    unread += nested_description_notices(root, folder, files, description)
+    folder = replace(folder, notices=notices + doubts + unread)
     folder = with_declared_split(folder, description, files, proposed_splits(folder.cases, [*proposals, *guessed]))
     if description.split_from or any(
         each.code == NoticeCode.SPLIT_NOT_APPLIED and each.cases for each in folder.notices

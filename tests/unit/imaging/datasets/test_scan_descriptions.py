@@ -5,6 +5,7 @@ import json
 import pytest
 from PIL import Image
 
+from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_protocol.reasons import RefusedError
 
@@ -80,3 +81,50 @@ def test_several_channels_of_which_the_model_has_none_are_refused(tmp_path):
 
     with pytest.raises(RefusedError, match="tracer, anatomy, but the model reads ct, pet"):
         find_scans([tmp_path], MODEL)
+
+
+def write_cases(images, masks):
+    for folder in (images, masks):
+        folder.mkdir(parents=True)
+    for case in range(3):
+        for number in range(2):
+            Image.linear_gradient("L").save(images / f"case{case}_{number:04}.png")
+        Image.linear_gradient("L").point(lambda value: value // 100).save(masks / f"case{case}.png")
+
+
+CT_FIRST = {"channel_names": ["CT", "PET"], "labels": {"background": 0, "liver": 1, "kidney": 2}}
+
+
+def unapplied(folder):
+    return [notice.setting for notice in folder.notices if notice.code == "FieldsNotApplied"]
+
+
+@pytest.mark.parametrize("below", ["", "test", "2024/test"])
+def test_training_and_prediction_both_follow_the_nearer_of_two_descriptions(tmp_path, below):
+    write_cases(tmp_path / "east" / below / "images", tmp_path / "east" / below / "masks")
+    describe(tmp_path, CT_FIRST)
+    describe(tmp_path / "east", CT_FIRST | {"channel_names": ["PET", "CT"]})
+
+    folder = find_cases(tmp_path)
+
+    assert [case.images["pet"].path.name for case in folder.cases] == [f"case{each}_0000.png" for each in range(3)]
+    assert pet_files([tmp_path]) == [f"case{each}_0000.png" for each in range(3)]
+    assert unapplied(folder) == []
+
+
+@pytest.mark.parametrize(
+    ("inner", "fields", "is_warned"),
+    [
+        ("imagesTr", {"channel_names": ["PET", "CT"]}, True),
+        ("labelsTr", {"labels": {"background": 0, "kidney": 1, "liver": 2}}, True),
+        ("labelsTr", {"labels": {"background": 0, "Liver": 1}}, False),
+        ("imagesTr", {}, False),
+        ("backup", {"channel_names": ["PET", "CT"]}, False),
+    ],
+)
+def test_a_nearer_description_that_training_reads_against_gets_a_warning(tmp_path, inner, fields, is_warned):
+    write_cases(tmp_path / "imagesTr", tmp_path / "labelsTr")
+    describe(tmp_path, CT_FIRST)
+    describe(tmp_path / inner, CT_FIRST | fields)
+
+    assert unapplied(find_cases(tmp_path)) == ([f"{inner}/dataset.json"] if is_warned else [])
