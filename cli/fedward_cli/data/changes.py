@@ -1,8 +1,8 @@
 """Decide whether a folder holds the same data as before, by the names and contents of its files.
 
 The files include `dataset.json`, the tables and the scans' headers, so the answer covers label names, channels and
-spacing. No list of files is stored, because it would name patients. Times decide only for what an earlier release has
-recorded without a digest.
+spacing. Files that `dataset.json` or a header names outside the folder count too. No list of files is stored, because
+it would name patients. Times decide only for what an earlier release has recorded without a digest.
 """
 
 from __future__ import annotations
@@ -43,6 +43,7 @@ class DataFiles:
         except RefusedError:  # an empty folder
             found = []
         self._files = [path for path in found if not (without and path.is_relative_to(without))]
+        self._elsewhere = _files_elsewhere(root, self._files)
 
     def digest(self) -> str:
         """Return the SHA-256 of the files' names and contents, wherever the folder lies; empty if it has no file."""
@@ -69,7 +70,7 @@ class DataFiles:
 
     def _contents(self) -> dict[Path, bytes]:
         digests = FileDigests(file_of_digests(self._root))
-        regular = list(filter(os.path.isfile, self._files))
+        regular = list(filter(os.path.isfile, [*self._files, *self._elsewhere]))
         contents = {}
         try:
             with phase("computing the data's checksum", len(regular)) as advance:
@@ -85,8 +86,11 @@ class DataFiles:
 
     def _combined(self, contents: dict[Path, bytes]) -> str:
         whole = hashlib.sha256()
+        elsewhere = set(self._elsewhere)
         for path, content in contents.items():
-            whole.update(os.fsencode(os.path.relpath(path, self._root)) + b"\0" + content)
+            # The way to a file elsewhere changes when the folder is moved, and the file that names it has its name.
+            name = "" if path in elsewhere else os.path.relpath(path, self._root)
+            whole.update(os.fsencode(name) + b"\0" + content)
         return whole.hexdigest() if contents else ""
 
     def _digest_of_pool(self) -> str:
@@ -99,9 +103,10 @@ class DataFiles:
 
     def _digest_up_to_0_11(self) -> str:
         """Return the digest that earlier releases stored. It also covers a pool's paths, and runs among the data."""
-        contents = self._contents()
-        for site in self.sites.values():
-            contents |= site._contents()
+        contents: dict[Path, bytes] = {}
+        for dataset in (self, *self.sites.values()):
+            found = dataset._contents()
+            contents |= {path: found[path] for path in dataset._files if path in found}
         return self._combined(contents)
 
     def _newer(self, since: float) -> str:
@@ -113,6 +118,24 @@ class DataFiles:
         parents = {parent for path in files for parent in path.parents}
         folders = {*roots, *(parent for parent in parents if any(map(parent.is_relative_to, roots)))}
         return "files have been moved or removed" if _count_newer(folders, since) else ""
+
+
+def _files_elsewhere(root: Path, files: list[Path]) -> list[Path]:
+    """Return the files outside a dataset's folder that its dataset.json or a detached header names."""
+    from fedward_imaging.datasets.description import find_description
+    from fedward_imaging.datasets.discovery.listed import files_elsewhere
+    from fedward_imaging.io.formats import DETACHED, ending_of
+
+    found = []
+    with suppress(RefusedError, OSError):  # only a researcher's program can read such a folder
+        found = files_elsewhere(find_description(root, files), files)
+    for header in [path for path in (*files, *found) if ending_of(path.name) in DETACHED]:
+        from fedward_imaging.io.reading import companions
+
+        with suppress(OSError):
+            found += companions(header)
+    own = set(files)
+    return [path for path in dict.fromkeys(found) if path not in own]
 
 
 def _count_newer(paths: Iterable[Path], since: float) -> int:

@@ -121,6 +121,27 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     return Folder(layout, tuple(cases), channels, _labels(description), test_cases=test_cases, notices=notices)
 
 
+def files_elsewhere(description: Description, paths: Sequence[Path]) -> list[Path]:
+    """Return the scans and masks that dataset.json lists, and that are not among the `paths` of its dataset's folder.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if a list is malformed.
+    """
+    document = description.document
+    entries = _entries(document, ["training", *VALIDATION_KEYS, *TEST_KEYS])
+    if isinstance(document.get("dataset"), dict):
+        entries += [_entry(entry, "dataset") for entry in document["dataset"].values()]
+    if not entries:
+        return []
+    files = _Files(description, paths)
+    found = []
+    for entry in entries:
+        images = entry["image"] if isinstance(entry["image"], list) else [entry["image"]]
+        found += filter(None, map(files.find, [*images, entry.get("label", "")]))
+    own = set(paths)
+    return [path for path in found if path not in own]
+
+
 def _labels(description: Description) -> Labels:
     if "labels" in description.document:
         return description.labels

@@ -1,6 +1,7 @@
 """Whatever happens to a data folder, a finished run is reused exactly if the folder has the same files as then."""
 
 import hashlib
+import json
 import os
 import shutil
 import subprocess
@@ -118,3 +119,20 @@ def test_a_damaged_store_of_digests_is_replaced(tmp_path):
     assert digests.of(write(tmp_path, {"a": b"mask"}) / "a") == hashlib.sha256(b"mask").digest()
     digests.save()
     assert hashlib.sha256(b"mask").digest() in store.read_bytes()
+
+
+@pytest.mark.parametrize("changed", ["scan_0000.png", "mask.mhd", "mask.raw"])
+@pytest.mark.parametrize("is_absolute", [True, False])
+def test_files_that_a_description_lists_outside_its_folder_are_data_too(tmp_path, changed, is_absolute):
+    files = {"scan_0000.png": b"0", "mask.mhd": b"ElementDataFile = mask.raw", "mask.raw": b"0"}
+    store = write(tmp_path / "store", files) if is_absolute else Path("..", write(tmp_path / "store", files).name)
+    cases = [{"image": [str(store / "scan_0000.png")], "label": str(store / "mask.mhd")}]
+    description = {"modality": {"0": "CT"}, "labels": {"1": "liver"}, "training": cases}
+    root = write(tmp_path / "data", {"dataset.json": json.dumps(description).encode()})
+    digest = DataFiles(root).digest()
+    root = root.rename(tmp_path / "moved")
+    assert DataFiles(root).are_same_as(digest)
+
+    overwrite_in_secret(tmp_path / "store" / changed)
+
+    assert not DataFiles(root).are_same_as(digest)
