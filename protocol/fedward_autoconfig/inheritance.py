@@ -124,7 +124,8 @@ def _inherit_checks(draft: Draft, earlier: EarlierModel) -> None:
 def inherit_targets(draft: Draft, plan: Plan) -> None:
     """Copy an earlier plan's targets to a job that has none, and their classes to targets that list no classes.
 
-    A job that trains may have other targets or classes, which are then matched by name.
+    A job that trains may have other targets or classes, which are then matched by name, or may give the earlier ones
+    new names in `training.initialTargets`.
     The label of the lesion is copied too, because it decides which files of a dataset are read. A job with the same
     targets also gets `data.classLevel`.
 
@@ -136,6 +137,8 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
     task = task_of_job(plan.model.task, has_targets=True)
     if not earlier or not _may_have(draft, task):
         return
+    if (renamed := draft.get("training.initialTargets")) and not draft.only_evaluates:
+        earlier = tuple(map(Target.model_validate, renamed))
     named = draft.get("data.targets") or [{"name": target.name} for target in earlier]
     known = {class_name(target.name): target.classes for target in earlier}
     targets = []

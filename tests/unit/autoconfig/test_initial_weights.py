@@ -146,3 +146,14 @@ def test_classes_in_another_order_are_refused_if_a_site_is_too_old_to_name_them(
 
     with pytest.raises(UnresolvableError, match="would misread"):
         continued(earlier, hospital, versions=["0.11.0"], data=targets("malignant", "benign"))
+
+
+def test_a_class_that_is_mapped_to_a_new_name_is_trained_under_that_name():
+    earlier = classifiers.plan_for(classifiers.hospital(*"abc"))
+
+    plan, warnings = continued(
+        earlier, classifiers.hospital(*"abz"), training={"initialTargets": targets(*"azb")["targets"]}
+    )
+
+    assert plan.data.targets[0].classes == ("a", "z", "b")
+    assert "drops" not in warnings
