@@ -14,13 +14,14 @@ from fedward_autoconfig.inheritance import EarlierModel, contradictions
 from fedward_autoconfig.initial_weights import assumed_channels
 from fedward_autoconfig.inputs.channels import unused_channels
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
-from fedward_autoconfig.spec.draft import Choice
+from fedward_autoconfig.spec.draft import Choice, show_names
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.methods import incomplete_fedbn_warning
 from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 from fedward_protocol.prediction_checks import sends_profiles
@@ -60,7 +61,7 @@ def cautions(
     if incomplete_fedbn := incomplete_fedbn_warning(plan.model, capabilities):
         warnings.append(incomplete_fedbn)
     known = list(sites)
-    warnings += _other_channel_order(plan, known)
+    warnings += _other_numbering(plan, known)
     if "auto" not in given.get("model", {}):
         return warnings
     if task:
@@ -117,19 +118,41 @@ def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
         )
 
 
-def _other_channel_order(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
-    """Yield a warning if a job has its own code, and the sites store a channel at different positions."""
+def _other_numbering(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
+    """Yield warnings if a job has its own code, and the sites number channels, labels or classes differently."""
     if plan.model.is_built_in:
         return
-    positions = defaultdict(set)
+    channels = defaultdict(set)
+    labels = defaultdict(set)
+    classes = defaultdict(set)
     for site in sites:
         for position, channel in enumerate(site.channels):
-            positions[channel.name].add(position)
-    if differing := sorted(name for name, found in positions.items() if len(found) > 1):
+            channels[channel.name].add(position)
+        for label in site.labels:
+            labels[label_name(label.name)].add(label.value)
+        for target in site.targets:
+            # Programs usually number the classes that they find in alphabetical order.
+            for position, name in enumerate(sorted(each.name for each in target.classes)):
+                classes[class_name(target.name), class_name(name)].add(position)
+
+    by_name = "or read them with federation.cases()"
+    if differing := sorted(name for name, found in channels.items() if len(found) > 1):
         yield Advice(
             f"the sites give the channels {', '.join(differing)} different numbers, so a bundle or a program that "
             "opens the scans itself mixes them up",
-            "store the channels in the same order at all sites, or read them with federation.cases()",
+            f"store the channels in the same order at all sites, {by_name}",
+        )
+    if differing := sorted(name for name, found in labels.items() if len(found) > 1):
+        yield Advice(
+            f"the sites give the labels {show_names(differing)} different values, so a bundle or a program that "
+            "opens the masks itself mixes them up",
+            f"give each label the same value at all sites, {by_name}",
+        )
+    if differing := sorted({name for (_, name), found in classes.items() if len(found) > 1}):
+        yield Advice(
+            "the sites report different sets of classes, so a program that numbers those it finds may mix up "
+            f"{show_names(differing)}",
+            f"list the classes in the program, {by_name}",
         )
 
 

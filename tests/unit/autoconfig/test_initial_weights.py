@@ -92,11 +92,20 @@ def test_a_job_that_an_earlier_release_began_is_resumed_without_the_names():
     assert without_later_names(plan, plan, ["training.initialOutputs"]) == plan
 
 
-@pytest.mark.parametrize(("channels", "is_warned"), [(("t2w", "t1n"), True), (("t1n", "t2w"), False)])
-def test_the_hub_warns_a_program_of_channels_in_another_order(channels, is_warned):
+@pytest.mark.parametrize(
+    ("one", "other", "is_warned"),
+    [
+        (ORGANS, site(channels=("t2w", "t1n"), labels=("liver",)), True),
+        (ORGANS, site(channels=("t1n", "t2w"), labels=("liver",)), False),
+        (ORGANS, site(channels=("t1n", "t2w"), labels=("Kidney", "liver")), True),
+        (classifiers.hospital(*"abc"), classifiers.hospital(*"bc"), True),
+        (classifiers.hospital(*"abc"), classifiers.hospital(*"ba"), False),
+    ],
+)
+def test_the_hub_warns_a_program_of_channels_labels_or_classes_in_another_order(one, other, is_warned):
     plan = plan_for(ORGANS).model_copy(update={"model": Model(script=Script(files={"train.py": "pass"}))})
 
-    assert bool(cautions({}, plan, None, [ORGANS, site(channels=channels)])) == is_warned
+    assert bool(cautions({}, plan, None, [one, other])) == is_warned
 
 
 def targets(*classes):
