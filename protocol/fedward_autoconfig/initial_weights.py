@@ -149,12 +149,14 @@ def _forgotten_sites(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
         return
     lineage = earlier.plan.lineage if earlier else ()
     absent = [site for site in lineage[0].sites if site not in plan.training_sites] if lineage else []
+    if earlier and earlier.forgotten_sites is not None:
+        absent = list(earlier.forgotten_sites)
     if lineage and not absent:
         return
     whom = show_names(absent) if absent else "any other site"
     yield Advice(
         f"a linear head is fitted anew to this job's sites, so it forgets what model.initial has learnt at {whom}",
-        "to keep that, let the earlier sites train in this job too",
+        "to keep that, let the earlier sites' data train in this job too",
     )
 
 

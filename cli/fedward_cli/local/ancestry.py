@@ -12,12 +12,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.model_history import as_used, with_pooled_folders
+from fedward_cli.folders.model_history import ModelHistory, as_used, with_pooled_folders
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, runs_behind
+from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.cohorts import earlier_runs, key_file
 from fedward_cli.local.outdated import has_data_of
 from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, key_id
 from fedward_protocol.datasets.enrolment import EarlierCases
 from fedward_protocol.plan import Plan
@@ -72,6 +74,30 @@ def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
         for ancestor in plan.ancestors:
             if store.record(ancestor.job.uid):
                 store.change_cohort(ancestor.job.uid, _without_fingerprints)
+
+
+def with_forgotten_sites(job: JobFile) -> JobFile:
+    """Return the job with the sites that have fitted its initial linear head, and whose data it does not train on."""
+    earlier = job.earlier
+    if earlier is None or job.weights is None or not (has_exact_head(earlier.plan) and earlier.plan.lineage):
+        return job
+    latest = earlier.plan.lineage[0].job
+    fitted = [site for site in ModelHistory.of(job.weights).trained_sites() if site.plan.job == latest]
+    if not fitted:  # the head was fitted elsewhere, so only the names of its sites are known
+        return job
+
+    external = job.job.spec.evaluation.external_sites or ()
+    own = [folder for site, folder in job.data_folders().items() if site not in external]
+    folders = {each for folder in own for each in with_pooled_folders(folder)}
+    forgotten = []
+    for site in fitted:
+        pooled = with_pooled_folders(site.data) - {site.data}
+        if folders.issuperset(pooled or {site.data}):
+            continue
+        # The data may have been moved or copied.
+        if not any(has_data_of(site.run, site.name, folder) for folder in own):
+            forgotten.append(site.name)
+    return replace(job, earlier=replace(earlier, forgotten_sites=tuple(forgotten)))
 
 
 def _cohorts_in(

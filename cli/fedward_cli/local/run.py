@@ -23,6 +23,7 @@ from fedward_cli.jobs.machine import gpu_shortage, gpu_warning
 from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
 from fedward_cli.jobs.site_data import near_copies_of_program, opt_out_findings, survey_for_evaluation, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
+from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.compare.baselines import add_baselines
 from fedward_cli.local.continuation import continue_run, go_on_with_changed_data
@@ -117,6 +118,7 @@ def _run(
         is_new = not has_begun(folder.out)
         job = configure_job(job, view.say, folder.out).check_local(is_new=is_new)
         check_copies(job.data_folders().values())
+        job = with_forgotten_sites(job)
         found = job.site_data
         if is_new:  # a begun run goes on, with a warning
             check_bundle_labels(job)

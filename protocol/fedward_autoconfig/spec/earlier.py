@@ -31,6 +31,8 @@ class EarlierModel:
         has_local_layers: Whether the weights include a site's values of `model.local`.
         image_size_range: What stands in for `training.imageSizeRange` if the plan is from before that field.
         absent_sites: The sites that the plans of its jobs list, but whose updates are known not to be in the weights.
+        forgotten_sites: The sites of its latest training whose data do not train in the new job. None if only their
+            names are known, as on a cluster.
     """
 
     plan: Plan
@@ -38,6 +40,7 @@ class EarlierModel:
     has_local_layers: bool = False
     image_size_range: SizeRange | None = None
     absent_sites: frozenset[str] = frozenset()
+    forgotten_sites: tuple[str, ...] | None = None
 
     @property
     def training_sites(self) -> tuple[str, ...]:

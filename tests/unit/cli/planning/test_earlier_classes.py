@@ -8,9 +8,13 @@ import yaml
 from tests.unit.autoconfig.classification.factories import hospital, plan_for
 
 from fedward.initial import load_initial
+from fedward_autoconfig.initial_weights import initial_class_cautions
 from fedward_cli.errors import InputError
 from fedward_cli.folders.bundles import WEIGHTS, write_files
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.loading import load_job
+from fedward_cli.local.ancestry import with_forgotten_sites
+from fedward_cli.local.outdated import reading_data
 from fedward_cli.local.request import Request
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.training.description import DESCRIPTION, describe
@@ -137,3 +141,26 @@ def test_a_site_that_trained_the_earlier_model_is_not_external_under_any_name(we
     for site, folder in [("north", "new"), ("east", "trained")]:
         with pytest.raises(InputError, match=f"model.initial was trained on patients of {site}"):
             external_sites(site, folder)
+
+
+@pytest.mark.parametrize(
+    ("site", "folder", "forgotten"),
+    [("north", "first", ()), ("north", "other", ("north",)), ("renamed", "first", ()), ("renamed", "copy", ())],
+)
+def test_the_sites_that_a_linear_head_forgets_are_recognised_by_their_data(tmp_path, site, folder, forgotten):
+    write_files(tmp_path, {"first/labels.csv": "a", "copy/labels.csv": "a", "other/labels.csv": "b"})
+    plan = plan_for(hospital())
+    run = Folder(tmp_path / "run")
+    attempt = json.dumps({"data": {"north": str(tmp_path / "first")}})
+    write_files(
+        run.out, {"run/plan.json": plan.canonical().decode(), f"run/{run.attempt.name}": attempt, run.model.name: ""}
+    )
+    with reading_data(run, plan, {"north": tmp_path / "first"}):
+        pass
+
+    job = Request(None, [f"{site}={tmp_path / folder}"], overrides=[f"model.initial.file={run.model}"]).job()
+
+    earlier = with_forgotten_sites(job).earlier
+    warnings = "".join(initial_class_cautions(plan, earlier))
+    assert earlier.forgotten_sites == forgotten
+    assert ("learnt at north" in warnings) == bool(forgotten)
