@@ -314,7 +314,8 @@ def _case_features(draft: Draft, *, multi_level: bool | None = None) -> int:
 
 def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int]) -> None:
     unit = "cases"
-    if draft.get("data.classLevel") == "patient":
+    classifies_patients = draft.get("data.classLevel") == "patient"
+    if classifies_patients:
         # A further scan of a patient brings no further class, and so does not justify a weaker penalty.
         unit = "patients"
         samples = [estimate_training(site.patients, draft.held_out) for site in pool.sites.values()]
@@ -337,7 +338,9 @@ def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int
     rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
     rounds_per_penalty = max(1, rounds // len(penalties))
     every = draft.choose("evaluation.every", rounds_per_penalty, "once per penalty, at the end of its fit")
-    if draft.get("evaluation.noise") is None:  # the log loss is unbounded, so it cannot leave with noise
+    if classifies_patients and every < FIRST_STEP:
+        draft.choose("evaluation.metric", "auc", "by the patients' log loss, a head could win before its first step")
+    elif draft.get("evaluation.noise") is None:  # the log loss is unbounded, so it cannot leave with noise
         reason = "with few patients, log loss selects the penalty more reliably than AUC"
         draft.choose("evaluation.metric", "log_loss", reason)
     patient_rounds = max(2 * rounds_per_penalty, FIRST_STEP)

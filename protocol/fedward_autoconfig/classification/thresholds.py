@@ -12,10 +12,13 @@ from __future__ import annotations
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
+from fedward_protocol.classifier import rounds_per_penalty
 from fedward_protocol.datasets.classes import class_name
 
 _MAX_UNCOUNTED = 0.1
 """A share is known if the cases of a withheld class could enlarge the rarer class by at most this fraction."""
+_ROUNDS_TO_CALIBRATE = 20
+"""The rounds in which a head's bias reaches the classes' shares. After half as many, all cases can lie on one side."""
 
 
 def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
@@ -24,6 +27,8 @@ def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
         return  # the probabilities reflect the classes of the job that trained the model
     if draft.has_noise:
         return  # everyone with the model sees its threshold, and no noise covers the numbers behind it
+    if not _follows_pooled_shares(draft):
+        return
     if not draft.can_use(Capability.POSITIVE_SHARES):
         return
     if any(site.statistics is None for site in draft.site_sizes):
@@ -37,6 +42,20 @@ def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
     if shares:
         reason = "the positive class's share of the cases; set it to {} to let the validation patients choose"
         draft.choose("data.positiveShares", shares, reason)
+
+
+def _follows_pooled_shares(draft: Draft) -> bool:
+    """Return whether every model that can become the final one is fitted to the shares of all sites' cases."""
+    if draft.get("model.initial") is not None:
+        return False  # it can stay the best model, and has the shares of its own training cases
+    if draft.get("aggregation.algorithm") not in (None, "FedAvg"):
+        return False  # a robust rule does not give each case the same weight
+    if draft.get("aggregation.weightExponent") not in (None, 1):
+        return False
+    if draft.filters:
+        return False  # the solver no longer gets the exact gradient
+    rounds = rounds_per_penalty(draft.get("rounds.count"), draft.get("training.penalties"))
+    return bool(min(rounds, draft.get("evaluation.every")) >= _ROUNDS_TO_CALIBRATE)
 
 
 def threshold_for(negatives: int, positives: int) -> float:

@@ -57,6 +57,32 @@ def test_in_other_jobs_the_validation_patients_choose(given):
     assert given_thresholds(plan_for(LARGE, **given).data) == {}
 
 
+@pytest.mark.parametrize(
+    ("given", "threshold"),
+    [
+        ({"rounds": {"count": 20}}, 0.2),
+        ({"aggregation": {"algorithm": "FedAvg", "weightExponent": 1}}, 0.2),
+        ({"rounds": {"count": 10}}, None),
+        ({"rounds": {"count": 20}, "training": {"penalties": [10, 1]}}, None),
+        ({"evaluation": {"every": 5}}, None),
+        ({"aggregation": {"algorithm": "FedAvg", "weightExponent": 0}}, None),
+        ({"aggregation": {"algorithm": "Median"}}, None),
+        ({"privacy": {"filters": [{"name": "normClip", "maxNorm": 0.01}]}}, None),
+    ],
+)
+def test_the_share_decides_only_for_a_head_that_is_fitted_to_it(given, threshold):
+    assert given_thresholds(plan_for(LARGE, LARGE, LARGE, **given).data).get("malignant") == threshold
+
+
+def test_a_model_that_may_stay_the_best_one_does_not_get_another_sites_share():
+    earlier = trained(LARGE, {"malignant": 0.2}, data=TARGETS)
+
+    plan, _ = planned(with_cases(benign=100, malignant=900), earlier)
+
+    assert plan.validates(0)
+    assert given_thresholds(plan.data) == {}
+
+
 def test_the_jobs_own_threshold_takes_precedence():
     data = {"targets": [{"name": "diagnosis", "threshold": 0.7}], "positiveShares": {"diagnosis": 0.2}}
 
@@ -100,6 +126,7 @@ def test_more_scans_of_the_same_patients_leave_the_penalties_as_they_are():
 def test_the_untrained_model_cannot_become_a_classifier_of_patients():
     assert plan_for(LARGE).validates(0)
     assert not plan_for(LARGE, data=OF_PATIENTS).validates(0)
+    assert plan_for(LARGE, data=OF_PATIENTS, evaluation={"every": 1}).evaluation.metric == "auc"
 
 
 def test_a_local_run_does_not_take_a_healthy_sites_test_cases_for_withheld_ones():
