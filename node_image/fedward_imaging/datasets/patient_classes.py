@@ -85,5 +85,5 @@ def _two_classes(cases: Sequence[PlacedCase[Any]], patient: str, target: str) ->
     other = next(case for case in own if case.classes[target] != own[0].classes[target])
     text = f"{target} is {own[0].classes[target]} in {own[0].name}, and {other.classes[target]} in {other.name}"
     if own[0].patient != other.patient:
-        text += "; patients who share an image, such as a blank tile, count as one"
+        text += "; patients who share an image count as one"
     return text

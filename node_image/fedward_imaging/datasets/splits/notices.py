@@ -9,7 +9,7 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.splits.declared import for_cross_validation
-from fedward_imaging.datasets.splits.patients import is_about_folders, patient_notices
+from fedward_imaging.datasets.splits.patients import is_about_folders, joining_digest, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
 from fedward_imaging.datasets.splits.split import declared_splits, split_cases
 from fedward_imaging.datasets.voxels.findings import FINDINGS
@@ -81,8 +81,8 @@ def _copy_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -
     )
     by_scan = defaultdict(list)
     for each in checked:
-        if each.is_usable:
-            by_scan[each.image_digest].append(each)
+        if each.is_usable and (digest := joining_digest(each, data)):
+            by_scan[digest].append(each)
     repeated = [group for group in by_scan.values() if len(group) > 1]
     if data.lesion:
         return copies + notice_about(

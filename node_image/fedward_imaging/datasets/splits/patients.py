@@ -53,7 +53,15 @@ def patients_of(names: Sequence[str], pattern: str | None) -> list[str]:
 def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
     """Return each case's patient, as the split uses it. With `checked`, cases with equal images are one patient's."""
     patients = group_cases(folder.cases, data.patient_pattern)
-    return _join(patients, [each.image_digest for each in checked]) if checked else patients
+    return _join(patients, [joining_digest(each, data) for each in checked]) if checked else patients
+
+
+def joining_digest(checked: Checked[Any], data: Data) -> str | None:
+    """Return the value that makes cases with equal images one patient's; None if the image identifies nobody."""
+    if data.classifies_patients and not checked.signature:
+        # Many patients have the same blank tile or slice, and would be scored as one.
+        return None
+    return checked.image_digest
 
 
 def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:

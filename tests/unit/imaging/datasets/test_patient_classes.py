@@ -1,6 +1,8 @@
 """What the check and a trainer require of a dataset whose classes belong to patients."""
 
+import numpy as np
 import pytest
+from PIL import Image
 from tests.process.in_process import fedward
 from tests.unit.imaging.datasets.classified_sites import site
 
@@ -58,3 +60,13 @@ def test_a_private_job_goes_on_without_the_classes_of_such_a_patient_and_counts_
 
     assert {each.patient for each in split.listed} == set(PATIENTS) - {"P09"}
     assert len(split.listed) + sum(map(len, split.unclassified.values())) == len(PATIENTS)
+
+
+@pytest.mark.parametrize(("is_blank", "sharing", "patients"), [(True, (0, 3, 6, 9), 10), (False, (0, 6), 9)])
+def test_a_common_image_joins_patients_unless_it_is_blank(tmp_path, is_blank, sharing, patients):
+    root = site(tmp_path / "tile", patient=PATIENTS, dx=ONE_CLASS)
+    pixels = np.full((40, 40), 255) if is_blank else np.random.default_rng(0).integers(0, 255, (40, 40))
+    for number in sharing:
+        Image.fromarray(pixels.astype(np.uint8)).save(root / f"tile{number:03}.png")
+
+    assert len({each.patient for each in examples(root, is_private=False).listed}) == patients
