@@ -123,7 +123,9 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: F
     for table in filter(None, (comparison.scores(), comparison.facts(), comparison.differences())):
         typer.echo(f"{table}\n")
     if comparison.folds:
-        typer.echo(f"{comparison.folds.heading}\n{comparison.folds.table()}\n")
+        typer.echo(comparison.folds.heading)
+        for table in comparison.folds.tables():
+            typer.echo(f"{table}\n")
     for split in comparison.paired():
         typer.echo(f"{split.heading}, paired\n{split.overall}\n{split.caution}".rstrip() + "\n")
     for note in comparison.notes():

@@ -13,7 +13,7 @@ from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.report import wording
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition
-from fedward_cli.report.scoreboard import scoreboard
+from fedward_cli.report.scoreboard import OF_PATIENTS, scoreboard
 from fedward_cli.report.site_classes import SiteClasses, scored_classes
 from fedward_cli.report.table import Table
 from fedward_protocol.scores.estimates.histograms import Histogram
@@ -47,10 +47,22 @@ class JoinedFolds:
 
     def table(self) -> Table:
         """Return a row for each metric, followed by the main metric for each fold, site, and region or class."""
+        return self._table("metric", is_apart=False)
+
+    def tables(self) -> list[Table]:
+        """Return `table`, and another one if some metrics count patients while the others count cases."""
+        of_patients = self._table(OF_PATIENTS, is_apart=True)
+        return [table for table in (self.table(), of_patients) if table.rows]
+
+    def _table(self, heading: str, *, is_apart: bool) -> Table:
         rows: list[tuple[str, Score | None]] = []
         for board in self._board:
             metric = board.main[0]
-            rows += [(board.name(each.metric), each) for each in board.overall]
+            rows += [
+                (board.name(each.metric), each) for each in board.overall if board.is_apart(each.metric) == is_apart
+            ]
+            if board.is_apart(metric) != is_apart:
+                continue
             for run in self._partition.runs:
                 rows.append((f"{board.name(metric)} in fold {run.fold.number}", _test_score(run, metric)))
             if board.shows_sites:
@@ -58,7 +70,7 @@ class JoinedFolds:
             if len(board.labels) > 1:
                 rows += [(board.name(metric, label), board.get("", metric, label)) for label in board.labels]
         cells = [_row(name, score) for name, score in rows if score]
-        return Table(["metric", "value (95% CI)", "basis"], cells)
+        return Table([heading, "value (95% CI)", "basis"], cells)
 
     def scores_by_fold(self) -> dict[str, Sequence[Score]]:
         """Return each fold's own test scores by its name, followed by the joined ones."""

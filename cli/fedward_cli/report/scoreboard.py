@@ -24,6 +24,7 @@ from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_AL
 from fedward_protocol.scores.region_metrics import MEASURES, auxiliary_among
 
 ALL_SITES = "all sites"
+OF_PATIENTS = "metric, averaged within each patient"
 _MAX_COLUMNS = 3
 _MAX_SITE_COLUMNS = 4
 _CALIBRATION = (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE)
@@ -197,7 +198,7 @@ class SplitScores:
     def overview_of_patients(self) -> Table:
         """Return a row for each metric that counts patients, if the others count cases."""
         scores = [score for score in self.overall if self.is_apart(score.metric)]
-        return self._overview("metric, averaged within each patient", scores)
+        return self._overview(OF_PATIENTS, scores)
 
     def is_apart(self, metric: str) -> bool:
         """Return whether a metric counts patients beside a classifier's scores of cases, and needs its own table."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -107,18 +109,36 @@ def _of_site(folder: Folder, result: Result, site: str, split: Split) -> dict[Ca
     datasets = used_datasets(folder, site, data)
     is_pooled = is_pool(data)
     covers_labels = cohort_covers_labels(plan)
-    members = members_by_name(folder, ((site, name) for name in scores.cases))
+    members = members_by_name(folder, ((site, name) for name in scores.of_scans.cases))
     key = key_file(folder).read_bytes() if members else b""
+    contents = {name: sealed(key, member.case, member.last_content) for (_, name), member in members.items()}
+    if scores.scans is not None:
+        # The scored cases are patients, whom a scan of the same name does not describe.
+        contents = _contents_of_patients(scores.scans, contents)
+        members = {}
     found = {}
     for name, scored in zip(scores.cases, _cases(scores, split, site), strict=True):
         # A classifier's scores contain its classes.
-        member = members.get((site, name)) if covers_labels or scored.predictions else None
-        content = sealed(key, member.case, member.last_content) if member else ""
+        is_covered = covers_labels or bool(scored.predictions)
+        member = members.get((site, name)) if is_covered else None
+        content = contents.get(name, "") if is_covered else ""
         origin, own_name = unpooled_name(name) if is_pooled else (site, name)
         patient = unpooled_name(scored.patient)[1] if is_pooled else scored.patient
         case = replace(scored, site=origin, patient=patient, data=datasets[origin], member=member, content=content)
         found[CaseKey(case.data.folder, own_name)] = case
     return found
+
+
+def _contents_of_patients(scans: CaseScores, contents: Mapping[str, str]) -> dict[str, str]:
+    """Return a digest for each patient, given one for each scan. A patient has none if one of their scans lacks it."""
+    by_patient = defaultdict(list)
+    for case, patient in zip(scans.cases, scans.patients, strict=True):
+        by_patient[patient].append(contents.get(case, ""))
+    digests = {}
+    for patient, own in by_patient.items():
+        if all(own):
+            digests[patient] = hashlib.sha256(ascii(sorted(own)).encode()).hexdigest()
+    return digests
 
 
 def _cases(scores: CaseScores, split: Split, site: str) -> Iterator[ScoredCase]:

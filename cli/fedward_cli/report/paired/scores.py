@@ -161,6 +161,13 @@ class PairedScores:
         if not scored:
             return []
         first = next((run for run in scored if run.variant == self.reference), scored[0])
+        if other_level := [run for run in scored if run.result.case_noun != first.result.case_noun]:
+            names = listed(dict.fromkeys(run.variant for run in other_level))
+            self.warnings.append(
+                f"These variants have another data.classLevel than {first.variant}, and are left out: {names}. "
+                "The scores of patients cannot be paired with those of single scans."
+            )
+            scored = [run for run in scored if run not in other_level]
         if different := [run for run in scored if _predicted(run.result) != _predicted(first.result)]:
             names = listed(dict.fromkeys(run.variant for run in different))
             self.warnings.append(

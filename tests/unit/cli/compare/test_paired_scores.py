@@ -323,3 +323,17 @@ def test_the_figures_have_every_title_and_interval(tmp_path):
     scores, curves = (set(ElementTree.fromstring(each).itertext()) for each in drawn)
     assert set(titles) <= scores & curves
     assert {"0.800 (0.552 to 1.000)", value_text(paired.scores[1].secondary)} <= scores
+
+
+def test_patients_are_not_paired_with_scans_of_the_same_names(tmp_path):
+    target = {"name": "kind", "classes": ["round", "oval"]}
+    compared = []
+    for variant, classifies_patients in (("patients", True), ("scans", False)):
+        rule = Classification(targets=[target], classifies_patients=classifies_patients)
+        scores = of_cases(accuracy=[1.0, 0.0, 1.0])
+        compared.append(trained(tmp_path, variant, scores, metric="accuracy", classification=rule))
+
+    paired = PairedScores(compared, "patients")
+
+    assert [each.variant for each in paired.scores] == ["patients"]
+    assert "data.classLevel" in paired.warnings[0]

@@ -12,6 +12,8 @@ from fedward_protocol.files import write_file
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.label_check.findings import CaseFinding, Findings, findings_path
 from fedward_protocol.scores.estimates.means import mean_interval, summarise
+from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
 
 DICE = {"north": [[0.9, 0.8, 0.6], [0.2, 0.7]], "south": [[0.5], [0.4, 0.3, 0.9, 0.8]]}
 
@@ -99,3 +101,18 @@ def test_the_tables_count_the_cases_of_all_folds_and_list_each_folds_score(tmp_p
     values = {name: float(value.split()[0]) for name, value, _ in folds.table().rows}
     assert values["AUC in fold 2"] == pytest.approx(roc_auc_score(*np.hstack([drawn[1], one_class[1]])), abs=0.01)
     assert "AUC within sites and folds" in values
+
+
+def test_a_mean_over_patients_has_its_own_table_beside_the_scores_of_cases(tmp_path):
+    labels, probabilities = predictions(20, 20, 0)
+    losses = summarise(-np.log(np.where(labels, probabilities, 1 - probabilities)), np.arange(40) // 2)
+    test = classified(labels, probabilities)
+    test["summaries"].MergeFrom(Summaries({"log_loss": losses}).message())
+    test["metrics"] = {"log_loss": pb.MeanMetric(sum=losses.sum, count=losses.cases)}
+    comparison = RunComparison([job(tmp_path / str(number), number, {"north": test}) for number in (1, 2)])
+
+    of_cases, of_patients = comparison.folds.tables()
+
+    assert not any("patients" in basis for _, _, basis in of_cases.rows)
+    assert [(name, basis) for name, _, basis in of_patients.rows] == [("log loss", "mean of 40 patients")]
+    assert of_patients.header[0] in comparison.write(tmp_path).read_text()
