@@ -5,12 +5,13 @@ from the errors of a damaged declaration. So `read_declared_files` comes first o
 discarded.
 
     dataset.json, the files that it names, labels.csv    are refused if they cannot be opened or parsed
-    a list of excluded cases, such as exclude.txt        is refused if it cannot be opened
+    a list of excluded cases, such as exclude.txt        is refused if it cannot be opened or read to its end
+    a workbook of consent, such as consent.xlsx          likewise, and also if a row does not give consent
     a list of a split, such as test.txt                  likewise, but not by a job whose split is already fixed
     any other table or list                              gets a warning if it cannot be opened
 
 A dangling link cannot be opened, and neither can the pointer that Git LFS or git-annex leaves in a file's place.
-Opt-outs and tables of consent are read in `fedward_protocol`, because the trainer reads them before every task.
+Opt-outs and text tables of consent are read in `fedward_protocol`, because the trainer reads them before every task.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.files import walk_with_lost
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.lists import wording
-from fedward_imaging.datasets.splits.lists.contents import READABLE_ENDINGS, format_of, title_of
+from fedward_imaging.datasets.splits.lists.contents import READABLE_ENDINGS, find_damage, format_of, title_of
 from fedward_imaging.datasets.splits.lists.search import documents_among
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import read_label_table
@@ -37,16 +38,23 @@ from fedward_imaging.datasets.tables.table_search import declared_name, declared
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
-from fedward_imaging.io.formats import ending_of
+from fedward_imaging.io.formats import ending_of, without_ending
+from fedward_protocol.datasets.consent_columns import dissent_in, is_named_for_consent
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.datasets.unopened import RESTORE, why_unopened
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
+_REPAIR = "repair or restore the file, or remove it if it does not apply"
 _DECLARING_COLUMNS = (columns.PATIENT, columns.PERHAPS_PATIENT, columns.ACCESSION, columns.SPLIT, columns.PERHAPS_SPLIT)
-_PROTECTING_KEYS = ("patientpattern", "patientcolumn", "patientfolder", "setaside")
+_PROTECTING_KEYS = ("patientpattern", "patientcolumn", "patientfolder", "setaside", "splitfrom")
 """The keys of dataset.json that count as Fedward's in any spelling, because patients depend on them."""
+_PLACING_KEYS = frozenset(
+    ("scanPath", "caseTable", "labelTable", "scanColumn", "splitColumn", "validationFold", "oneCasePerPatient")
+)
+"""The further keys that can decide a scan's patient or split. The others only concern voxels and labels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +69,8 @@ class DeclaredFiles:
         split_fault: The arguments of the error for a list of a split that cannot be opened.
         unopened: The other tables and lists that cannot be opened, each with the cause.
         table_fault: The error of one of them that would have been searched for patients.
+        has_exclusions: A file is named like a list of excluded cases.
+        has_unread_patients: A `foreign` dataset.json relates scans to patients in a form that is not read.
     """
 
     describes_patients: bool = False
@@ -70,6 +80,8 @@ class DeclaredFiles:
     split_fault: tuple[Reason, str, str] | None = None
     unopened: tuple[tuple[Path, str], ...] = ()
     table_fault: RefusedError | None = None
+    has_exclusions: bool = False
+    has_unread_patients: bool = False
 
     def record_in(self, folder: Folder) -> Folder:
         """Return the dataset with the fault of its split, and with a warning about the files that cannot be opened."""
@@ -103,6 +115,8 @@ def read_declared_files(root: Path, layout: str = "auto") -> DeclaredFiles:
     description, foreign = _read_description(root, files, layout)
     headings = _read_named_tables(description, files)
     found = DeclaredFiles(describes_patients=_describes_patients(description, headings), foreign=foreign)
+    if foreign and _relates_scans_to_patients(foreign[0], files):
+        found = replace(found, has_unread_patients=True)
     if not description.tables:
         found = _with_label_tables(found, files, description)
     return _with_unopened_lists(found, root, files, description)
@@ -114,11 +128,15 @@ def read_own_description(path: Path, needed: Collection[str] = ()) -> Descriptio
     Raises:
         RefusedError: the file is damaged, or has a mistake beside one of Fedward's own keys or of the `needed` ones.
     """
+    return _read_unless_foreign(path, {*own_keys(), *needed})
+
+
+def _read_unless_foreign(path: Path, keys: Set[str]) -> Description | None:
     _check_opens(path)
     try:
         return read_description(path)
     except RefusedError:
-        if not _is_of_another_program(path, {*own_keys(), *needed}):
+        if not _is_of_another_program(path, keys):
             raise
     return None
 
@@ -142,21 +160,31 @@ def _read_description(root: Path, files: Sequence[Path], layout: str) -> tuple[D
         for path in topmost:
             _check_opens(path)
         return Description(root), ()
-    if description := read_own_description(topmost[0]):
+    keys = _PLACING_KEYS
+    if set(_lists_among(root, files)).difference(topmost, named_tables(files)):
+        # Any mistake keeps the cases from being found, and so these lists from being followed.
+        keys = own_keys()
+    if description := _read_unless_foreign(topmost[0], keys):
         return description, ()
     return Description(root), (topmost[0],)
 
 
 def _is_of_another_program(path: Path, keys: Set[str]) -> bool:
     """Return whether a dataset.json is intact JSON or JSON Lines, and has neither patients nor any of the `keys`."""
+    documents = _documents_in(path)
+    return bool(documents) and not any(_has_own_key(document, keys) for document in documents)
+
+
+def _documents_in(path: Path) -> list[Any]:
+    """Parse JSON or JSON Lines, even if its texts are not Unicode. A damaged file has no documents."""
     content = path.read_bytes()
-    for parts in ([content], content.split(b"\n")):
+    text = content.decode(json.detect_encoding(content), errors="replace")
+    for parts in ([text], text.split("\n")):
         try:
-            documents = [json.loads(part) for part in parts if part.strip()]
+            return [json.loads(part) for part in parts if part.strip()]
         except (ValueError, RecursionError):
             continue
-        return bool(documents) and not any(_has_own_key(document, keys) for document in documents)
-    return False
+    return []
 
 
 def _has_own_key(document: Any, keys: Set[str]) -> bool:
@@ -164,11 +192,41 @@ def _has_own_key(document: Any, keys: Set[str]) -> bool:
         return False
     if not keys.isdisjoint(document):
         return True
-    if any(re.sub(r"[\W_]", "", key.lower()) in _PROTECTING_KEYS for key in document):
+    if any(_plain_key(key) in _PROTECTING_KEYS for key in document):
         return True
     # Other programs count or list their patients under this key.
-    patients = document.get("patients")
+    patients = _patients_in(document)
     return isinstance(patients, dict) and any(isinstance(each, str | int) for each in patients.values())
+
+
+def _plain_key(key: str) -> str:
+    return re.sub(r"[\W_]", "", key.lower())
+
+
+def _patients_in(document: Any) -> Any:
+    """Return the value of "patients" in any spelling; None if there is no such key."""
+    if isinstance(document, dict):
+        for key, value in document.items():
+            if _plain_key(key) == "patients":
+                return value
+    return None
+
+
+def _relates_scans_to_patients(path: Path, files: Sequence[Path]) -> bool:
+    """Return whether "patients" has lists or records that name scans, as {"P1": ["scan_1", "scan_2"]} has."""
+    images = [file for file in files if ending_of(file.name)]
+    names = {file.name for file in images}
+    # nnU-Net appends the channel's number to a case's name.
+    names |= {re.sub(r"_\d{4}$", "", without_ending(file.name)) for file in images}
+    for document in _documents_in(path):
+        patients = _patients_in(document)
+        entries = list(patients.values()) if isinstance(patients, dict) else patients
+        if not isinstance(entries, list):
+            continue
+        nested = [entry for entry in entries if isinstance(entry, dict | list)]
+        if names.intersection(re.split(r'["/]', json.dumps(nested, ensure_ascii=False))):
+            return True
+    return False
 
 
 def _describes_patients(description: Description, headings: Sequence[str]) -> bool:
@@ -230,11 +288,12 @@ def _with_unopened_lists(
     """Refuse or record each further table or list that cannot be opened."""
     unopened = []
     are_tables_searched = not (description.tables or named_tables(files))
-    for path in documents_among(root, files):
-        if format_of(path) not in READABLE_ENDINGS or path.suffix.lower() in ("", ".md"):
-            continue
+    for path in _lists_among(root, files):
         if (suspect := suspect_of(path)) and suspect.kind is Kind.EXCLUSIONS:
             _check_exclusions(suspect)
+            found = replace(found, has_exclusions=True)
+        if path.suffix.lower() == ".xlsx" and is_named_for_consent(path):
+            _check_consent(path)
         cause = why_unopened(path)
         if not cause:
             if is_table(path) and path.stat().st_size > MAX_TABLE_BYTES:
@@ -251,6 +310,24 @@ def _with_unopened_lists(
     return replace(found, unopened=tuple(unopened))
 
 
+def _lists_among(root: Path, files: Sequence[Path]) -> list[Path]:
+    """Return the tables and lists in a format that Fedward reads, without notes such as README.md."""
+    lists = []
+    for path in documents_among(root, files):
+        if format_of(path) in READABLE_ENDINGS and path.suffix.lower() not in ("", ".md"):
+            lists.append(path)
+    return lists
+
+
+def _check_consent(workbook: Path) -> None:
+    """Refuse a workbook of consent that cannot be read, or in which a row does not give consent."""
+    if cause := why_unopened(workbook) or find_damage(workbook):
+        raise ExplainedError(Reason.MALFORMED, f"a workbook of consent {cause}", f"{workbook.name} {cause}", _REPAIR)
+    for sheet in read_sheets(workbook):
+        if dissent := dissent_in(sheet):
+            raise unconsented(workbook, dissent)
+
+
 def _check_exclusions(suspect: Suspect) -> None:
     """Refuse a list of excluded cases whose names cannot be read. `unread.search` compares them with the cases."""
     path = suspect.path
@@ -258,12 +335,8 @@ def _check_exclusions(suspect: Suspect) -> None:
         _check_opens(path, Reason.MALFORMED, f"a file that looks like {suspect.kind}")
         return
     _check_opens(path, Reason.MALFORMED, _without_numbers(path))
-    if path.suffix.lower() == ".xlsx":
-        try:
-            read_sheets(path)
-        except WorkbookError as error:
-            detail = f"{_without_numbers(path)} {error.cause}"
-            raise ExplainedError(Reason.MALFORMED, detail, f"{path.name} {error.cause}", RESTORE) from error
+    if cause := find_damage(path):
+        raise ExplainedError(Reason.MALFORMED, f"{_without_numbers(path)} {cause}", f"{path.name} {cause}", _REPAIR)
 
 
 def _title_as_split(path: Path, description: Description) -> str:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, Notice, T
 from fedward_imaging.datasets.declared_files import read_declared_files
+from fedward_imaging.datasets.description import invalid
 from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.opened import (
@@ -34,6 +35,7 @@ from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
 from fedward_imaging.datasets.voxels.recorded_checks import Measure, check_changed
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.progress import phase
+from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -73,7 +75,7 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
 
 
 def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
-    """Open the scans of a folder whose labels only a program can read; None if the hospital declares no patients.
+    """Open the scans of a folder whose labels only a program can read; None if the hospital declares nothing for them.
 
     Raises:
         RefusedError: a declaration is damaged, or cannot be applied to the scans.
@@ -81,7 +83,13 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
     declared = read_declared_files(root, selection.data.format)
     if declared.split_fault:
         raise RefusedError(*declared.split_fault)
-    if not (declared.describes_patients or declared.has_patient_table or declared.has_damaged_classes):
+    has_opt_outs = any(not line.is_header for line in read_opt_outs(root).lines)
+    if has_opt_outs and declared.has_unread_patients:
+        detail = 'has "patients" in a form that is not read, so an opt-out could miss scans'
+        raise invalid(detail, 'write them as {"CASE": "PATIENT"}, or rename the file if only a program needs it')
+    declares_patients = declared.describes_patients or declared.has_patient_table
+    # An opt-out must take the whole patient, whichever table or folder gives that.
+    if not (declares_patients or has_opt_outs or declared.has_exclusions or declared.has_damaged_classes):
         return None
     try:
         folder = declared.record_in(find_unlabelled(root, declared.foreign))
@@ -90,8 +98,12 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
             raise
         return None  # the table may be the program's own
     dataset = Dataset(folder, selection)
-    has_patients = any(case.patient for case in folder.cases)
-    return dataset if has_patients or declared.has_damaged_classes else None
+    if declared.has_damaged_classes or any(case.patient for case in folder.cases):
+        return dataset
+    if any(unread.cases for unread in dataset.unread_declarations()):
+        # The program is stopped if it lists one of these cases.
+        return dataset
+    return None
 
 
 def notices_for_program(dataset: Dataset) -> list[Notice]:

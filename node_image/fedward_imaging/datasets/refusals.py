@@ -9,6 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -100,6 +101,8 @@ def at_site(refused: RefusedError) -> RefusedError:
     """
     if isinstance(refused, ExplainedError):
         return RefusedError(refused.reason, refused.site_cause, refused.site_remedy)
+    if isinstance(refused, UnreadableOptOutsError):
+        return RefusedError(refused.reason, refused.site_cause, refused.remedy)
     return refused
 
 

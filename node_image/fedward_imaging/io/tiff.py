@@ -20,7 +20,7 @@ from fedward_imaging.io.grids import Grid
 from fedward_imaging.io.image_file import ImageFile, check_size, millimetres, unreadable
 from fedward_imaging.io.itk import read_itk
 from fedward_imaging.io.pictures import read_picture, without_alpha
-from fedward_protocol.datasets.unopened import is_present
+from fedward_protocol.datasets.unopened import is_present, why_unopened
 
 
 def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
@@ -126,15 +126,24 @@ def _arrange(values: NDArray[Any], axes: str) -> NDArray[Any]:
     return values.reshape(*values.shape[:2], max(depths, default=1), -1)
 
 
+def _read_spacing_file(file: Path) -> list[float]:
+    # The file is named after its case, so the error can only say which file of the case it is.
+    title = "the file CASE.json with the spacing of a TIFF stack"
+    if cause := why_unopened(file):
+        raise unreadable(f"{title} {cause}", "restore it")
+    remedy = 'write {"spacing": [z, y, x]} into it'
+    try:
+        z, y, x = map(float, json.loads(file.read_bytes())["spacing"])
+    except json.JSONDecodeError as error:
+        raise unreadable(f"{title} is invalid JSON at line {error.lineno}", remedy) from error
+    except (ValueError, KeyError, TypeError) as error:
+        raise unreadable(f"{title} does not give three numbers", remedy) from error
+    return [x, y, z]
+
+
 def _spacing(tiff: Any, path: Path) -> list[float]:
     if file := spacing_file(path):
-        try:
-            z, y, x = map(float, json.loads(file.read_bytes())["spacing"])
-        except OSError as error:
-            raise unreadable("the JSON file with the spacing of a TIFF stack cannot be opened") from error
-        except (ValueError, KeyError, TypeError) as error:
-            raise unreadable('the JSON file beside a TIFF stack must be {"spacing": [z, y, x]}') from error
-        return [x, y, z]
+        return _read_spacing_file(file)
     if tiff.is_ome:
         pixels = tifffile.xml2dict(tiff.ome_metadata)["OME"]["Image"]["Pixels"]
         if "PhysicalSizeX" in pixels:

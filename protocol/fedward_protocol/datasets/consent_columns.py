@@ -51,6 +51,10 @@ class Dissent:
     is_damage: bool = False
 
 
+def is_named_for_consent(path: Path) -> bool:
+    return bool(_AGREEMENT.search(path.name))
+
+
 def dissent_in_file(path: Path) -> str | None:
     """Return the cause that `find_dissent` gives, if any."""
     dissent = find_dissent(path)
@@ -62,7 +66,7 @@ def find_dissent(path: Path) -> Dissent | None:
 
     A file that cannot be read to its end counts too, if its name or its header shows that it is about consent.
     """
-    is_named = bool(_AGREEMENT.search(path.name))
+    is_named = is_named_for_consent(path)
     if cause := why_unopened(path):
         return Dissent(cause, is_damage=True) if is_named else None
     with path.open("rb") as file:
@@ -122,7 +126,20 @@ def dissent_in(rows: Sequence[Row]) -> str | None:
         for line, cells in below:
             if not consenting.fullmatch(plain_cell(cells[column]) if column < len(cells) else ""):
                 return f"records consent in column {column + 1}, and line {line} does not give it"
+            if _has_shifted_refusal(cells, column, len(header), consenting):
+                return f"records consent in column {column + 1}, and line {line} has a refusal in a later cell"
     return None
+
+
+def _has_shifted_refusal(cells: Sequence[str], column: int, width: int, consenting: re.Pattern[str]) -> bool:
+    """Return whether a row is longer than its header, and a stray delimiter may have moved a refusal to the right."""
+    filled = [position for position, cell in enumerate(cells) if plain_cell(cell)]
+    surplus = max(filled, default=0) + 1 - width
+    if surplus <= 0:
+        return False
+    moved = plain_cell(cells[column + surplus])
+    refusing = _NO if consenting is _YES else _YES
+    return bool(moved and refusing.fullmatch(moved))
 
 
 def _top(rows: Sequence[Row]) -> list[Row]:

@@ -39,10 +39,15 @@ _YES_OR_NO = re.compile(r"y(es)?|no?|true|false|[01x]|ja|nein|wahr|falsch|", re.
 
 
 class UnreadableOptOutsError(RefusedError):
-    """The opt-outs cannot be read. The detail quotes neither a line nor a file's whole name."""
+    """The opt-outs cannot be read. The detail quotes neither a line nor a file's whole name.
 
-    def __init__(self, detail: str, remedy: str = "") -> None:
+    Attributes:
+        site_cause: The cause with a table's whole name, which must stay at the site.
+    """
+
+    def __init__(self, detail: str, remedy: str = "", site_cause: str = "") -> None:
         super().__init__(Reason.DATASET_UNREADABLE, detail, remedy)
+        self.site_cause = site_cause or detail
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +130,7 @@ def _read_lists(root: Path, known: Iterable[Path] | None) -> OptOuts:
         dissent = None if path in lists else find_dissent(root / path)
         if dissent and dissent.is_damage:
             remedy = "repair or restore the file, because it may hide a refusal"
-            raise UnreadableOptOutsError(f"{_shown_table(path)} {dissent.cause}", remedy)
+            raise UnreadableOptOutsError(f"{_shown_table(path)} {dissent.cause}", remedy, f"{path} {dissent.cause}")
         if dissent:
             raise unconsented(path, dissent.cause)
     files = sorted({*lists, *(path for path in known or () if os.path.lexists(root / path))})
@@ -141,7 +146,7 @@ def unconsented(table: Path, dissent: str) -> UnreadableOptOutsError:
     remedy = (
         f"list the patients without consent in {FILE} and remove the column, or rename it if it means something else"
     )
-    return UnreadableOptOutsError(f"{_shown_table(table)} {dissent}", remedy)
+    return UnreadableOptOutsError(f"{_shown_table(table)} {dissent}", remedy, f"{table.name} {dissent}")
 
 
 def _shown_table(table: Path) -> str:

@@ -142,14 +142,19 @@ def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
 
 
 def first_cells(path: Path) -> list[str]:
-    """Return the cells in the first line of a text table that may be damaged or too large. Quotes are ignored."""
+    """Return the first cells of a text table that may be damaged or too large. Quotes and a title are ignored."""
     if path.suffix.lower() == ".xlsx" or why_unopened(path):
         return []
     with path.open("rb") as file:
         head = file.read(_HEAD_BYTES).replace(b"\0", b"").decode(errors="ignore")
-    first_line = next(iter(head.strip().splitlines()), "")
-    cells = re.split(f"[{re.escape(_DELIMITERS)}]", first_line.replace('"', ""))
-    return list(filter(None, map(_cell, cells)))
+    rows = []
+    for line in head.strip().splitlines()[:_MAX_LINES_ABOVE_HEADER]:
+        cells = re.split(f"[{re.escape(_DELIMITERS)}]", line.replace('"', ""))
+        rows.append(list(filter(None, map(_cell, cells))))
+    for cells in rows:
+        if len(cells) > 1:
+            return cells
+    return rows[0] if rows else []
 
 
 @lru_cache(maxsize=1)

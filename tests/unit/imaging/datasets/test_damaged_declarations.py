@@ -5,10 +5,12 @@ A list that is merely shorter cannot be noticed, so no damage here leaves a vali
 
 import json
 import os
+import re
 import shutil
 from typing import NamedTuple
 
 import numpy as np
+import openpyxl
 import pytest
 from tests.unit.cli.importing.exports import LIVER, write_study
 from tests.unit.imaging.datasets.sites import noise, write
@@ -85,6 +87,13 @@ LAYOUTS = {
     "lists": Layout(*PAIRS, {"val.txt": lines(VALIDATION), "test.txt": lines(TEST)}),
     "exclusions": Layout(*PAIRS, {"exclude.txt": "s105\n"}),
     "consent": Layout(*PAIRS, {"consent.csv": table(case="{}", consent=dict.fromkeys(CASES, "yes") | {"s103": "no"})}),
+    "table of exclusions": Layout(
+        *PAIRS, {"excluded.csv": 'case,why\ns001,"a, b"\ns002,"a, b"\ns105,"a, b"\ns003,"a, b"\n'}
+    ),
+    "consent under another name": Layout(
+        *PAIRS, {"consent_2024.csv": table(case="{}", consent=dict.fromkeys(CASES, "yes") | {"s103": "no"})}
+    ),
+    "table with a title": Layout(*PAIRS, {"labels.csv": f"Export\n{PATIENTS}"}),
     "table of cases": Layout(
         *PAIRS,
         {"cases.csv": table(image="images/{}.png", mask="masks/{}.png", patient=PATIENT)},
@@ -196,7 +205,7 @@ DAMAGES = {
     ".json": (trailing_comma, truncated, empty, *UNOPENED),
     ".csv": (stray_comma, open_quote, truncated, zeroed_end, too_large, *OTHER_QUOTES, empty, *UNOPENED),
 }
-UNNOTICEABLE = {("consent.csv", empty), ("patients.csv", empty)}
+UNNOTICEABLE = {(file, empty) for file in ("consent.csv", "consent_2024.csv", "excluded.csv", "patients.csv")}
 """An empty file that nothing refers to is a list without entries."""
 
 
@@ -318,7 +327,7 @@ def test_a_damaged_declaration_changes_nothing_or_is_named(tmp_path, undamaged, 
         assert inspect(root).obstacle
 
 
-@pytest.mark.parametrize("name", [name for name in LAYOUTS if name not in ("exclusions", "consent")])
+@pytest.mark.parametrize("name", [name for name in LAYOUTS if not re.search("exclusions|consent", name)])
 def test_the_undamaged_layouts_can_be_used(undamaged, name):
     for path in QUICK_PATHS:
         assert not isinstance(undamaged(name, path)[1], Refusal), path.__name__
@@ -370,6 +379,8 @@ def test_a_quoted_cell_may_span_lines(tmp_path):
         ("dataset.json", '[{"image": "images/s101.png", "caption": "a scan"}]'),
         ("dataset.json", '{"labels": 3, "patients": 6}'),
         ("dataset.json", '{"image": "s101.png"}\n{"image": "s102.png"}\n'),
+        ("dataset.json", '{"imagePath": "images", "maskPath": "masks", "resampleTo": [1, 1]}'),
+        ("dataset.json", '{"patients": {"P1": ["s101", "s107"]}}'),
         ("labels.csv", "background\ntumour\n"),
         ("labels.csv", "s101.png 0 1\ns102.png 1 1\n"),
         ("labels.csv", "id,name\n0,background\n1,tumour, left\n"),
@@ -388,6 +399,8 @@ def test_a_programs_own_file_is_accepted(tmp_path, file, text, mask):
         {"dataset.json": document(patients=PATIENT)},
         {"labels.csv": PATIENTS, "dataset.json": "[]"},
         {"dataset.json": document(patients=PATIENT), "labels.csv": "s101.png 0 1\n"},
+        {"patients.csv": PATIENTS},
+        {"patients.csv": PATIENTS, "dataset.json": document(labels=3)},
     ],
 )
 def test_an_opt_out_takes_the_whole_patient_although_only_the_program_can_read_the_labels(tmp_path, files):
@@ -397,7 +410,16 @@ def test_an_opt_out_takes_the_whole_patient_although_only_the_program_can_read_t
 
 
 @pytest.mark.parametrize(
-    "fields", [{"patient_pattern": "(s1)"}, {"patients": {"nobody": "P1"}}, {"setAside": {"a": 1}}]
+    "fields",
+    [
+        {"patient_pattern": "(s1)"},
+        {"patients": {"nobody": "P1"}},
+        {"setAside": {"a": 1}},
+        {"Patients": PATIENT},
+        {"patients": {"P5": ["s106", "s112"]}},
+        {"patients": [{"case": "s106", "patient": "P5"}]},
+        {"scanPath": "images/{pateint}/{case}.png"},
+    ],
 )
 def test_a_wrong_field_about_patients_stops_a_program(tmp_path, fields):
     root = build(tmp_path / "site", Layout(*PAIRS, {"dataset.json": document(**fields)}))
@@ -405,11 +427,57 @@ def test_a_wrong_field_about_patients_stops_a_program(tmp_path, fields):
         program(root, None)
 
 
-@pytest.mark.parametrize("file", ["exclude.xlsx", "labels.xlsx"])
+def test_a_wrong_field_about_voxels_does_not_hide_a_test_set_from_a_program(tmp_path):
+    root = build(tmp_path / "site", Layout(*PAIRS, {"dataset.json": document(resampleTo=1), "test.txt": lines(TEST)}))
+    with pytest.raises(RefusedError, match=r"dataset\.json"):
+        program(root, None)
+
+
+def test_a_program_with_its_own_labels_cannot_list_an_excluded_case(tmp_path):
+    root = build(tmp_path / "site", Layout(PAIRS[0], "", {"exclude.txt": "s105\n"}, {}))
+    assert "exclude.txt" in outcome(program, root, None).text
+
+
+@pytest.mark.parametrize("damage", [stray_comma, dangling_link])
+def test_opt_outs_stop_a_program_with_its_own_labels_if_the_table_of_patients_is_damaged(tmp_path, damage):
+    root = build(tmp_path / "site", Layout(PAIRS[0], "", {"patients.csv": PATIENTS}))
+    damage(root / "patients.csv")
+    assert "patients.csv" in outcome(program, root, None).text
+
+
+def test_a_quote_in_the_header_below_a_title_is_refused(tmp_path):
+    rows = PATIENTS.replace('"a, b"', "none")
+    root = build(tmp_path / "site", Layout(*PAIRS, {"labels.csv": f'Export\n"{rows}'}))
+    assert "labels.csv" in outcome(program, root, None).text
+
+
+@pytest.mark.parametrize("rows", ["case,withdrawn\ns101,\ns102,,yes\n", "case,seen,consent\ns101,,yes\ns102,,yes,no\n"])
+def test_a_stray_comma_does_not_hide_a_refusal(tmp_path, rows):
+    root = build(tmp_path / "site", Layout(*PAIRS, {"consent.csv": rows}, {}))
+    with pytest.raises(RefusedError, match=r"consent\.csv .* line 3 "):
+        program(root, None)
+
+
+def test_a_workbook_of_consent_is_obeyed(tmp_path):
+    root = build(tmp_path / "site", Layout(*PAIRS, {}, {}))
+    workbook = openpyxl.Workbook()
+    workbook.active.append(["case", "consent"])
+    workbook.active.append(["s101", "yes"])
+    workbook.save(root / "consent.xlsx")
+    assert sum(map(len, program(root, None))) == len(CASES)
+
+    workbook.active.append(["s102", "no"])
+    workbook.save(root / "consent.xlsx")
+    with pytest.raises(RefusedError, match=r"consent\.xlsx .* line 3 "):
+        program(root, None)
+
+
+@pytest.mark.parametrize("file", ["exclude.xlsx", "labels.xlsx", "consent.xlsx"])
 def test_a_damaged_workbook_stops_a_program(tmp_path, file):
     root = build(tmp_path / "site", Layout(*PAIRS, {file: "PK, and no more"}, {}))
-    with pytest.raises(RefusedError, match=f"{file} is damaged"):
+    with pytest.raises(RefusedError, match="is damaged") as refused:
         program(root, None)
+    assert f"{file} is damaged" in explain(refused.value)
 
 
 def test_a_policy_with_the_format_files_does_not_hide_a_damaged_declaration(tmp_path):

@@ -131,7 +131,14 @@ def test_units_become_millimetres_and_labels_keep_the_scans_header(tmp_path):
 def test_a_tiff_stack_whose_spacing_is_a_dangling_link_gets_no_default(tmp_path):
     tifffile.imwrite(tmp_path / "e_0000.tif", VOXELS.T)
     (tmp_path / "e.json").symlink_to("missing")
-    with pytest.raises(RefusedError, match="spacing"):
+    with pytest.raises(RefusedError, match=r"CASE\.json .* is a link"):
+        read(tmp_path / "e_0000.tif")
+
+
+def test_a_damaged_spacing_file_is_refused_with_its_line(tmp_path):
+    tifffile.imwrite(tmp_path / "e_0000.tif", VOXELS.T)
+    (tmp_path / "e.json").write_text('{\n"spacing": [1, 2, 3],}')
+    with pytest.raises(RefusedError, match=r"CASE\.json .* line 2"):
         read(tmp_path / "e_0000.tif")
 
 

@@ -22,7 +22,7 @@ from fedward_imaging.datasets.splits.split_names import split_named
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_titled_sheets
 from fedward_protocol.datasets.name_index import without_decimals
 from fedward_protocol.datasets.opt_out_files import TEXTS
-from fedward_protocol.spreadsheets import decode_text, plain_cell
+from fedward_protocol.spreadsheets import decode_text, has_stray_quote, plain_cell
 
 Cells = Sequence[str]
 
@@ -122,6 +122,46 @@ def read_plain_text(path: Path) -> str:
         return decode_text(content)
     except UnicodeError:  # a remark in another encoding must not hide the names
         return content.replace(b"\0", b"").decode(errors="replace")
+
+
+def find_damage(path: Path) -> str:
+    """Return why a list may have lost names, as the rest of a sentence that begins with its name; "" if it is whole."""
+    ending = path.suffix.lower()
+    if ending == ".xlsx":
+        try:
+            read_titled_sheets(path)
+        except WorkbookError as error:
+            return error.cause
+    if ending not in TEXT_ENDINGS:
+        return ""
+    try:
+        content = _content(path)
+    except UnreadableError:
+        return "cannot be read"
+    if bytes(8) in content:
+        # No encoding has so many zeros in a row, but an interrupted copy does.
+        return "is not plain text to its end"
+    if ending in _TABLES and (line := _line_of_open_quote(read_plain_text(path))):
+        return f"opens a quote in line {line} and never closes it"
+    return ""
+
+
+def _line_of_open_quote(text: str) -> int:
+    """Return the line of a table in which a quote is left open; 0 if there is none."""
+    # A last line of our own shows whether a quote is still open.
+    lines = [*text.splitlines(keepends=True), "\n"]
+    delimiter = _commonest_delimiter(lines)
+    reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
+    parsed = 0
+    try:
+        for _ in reader:
+            if has_stray_quote(lines[parsed : reader.line_num], delimiter):
+                return parsed + 1
+            parsed = reader.line_num
+    except csv.Error:
+        # The quote has made a cell longer than the parser allows.
+        return parsed + 1
+    return 0
 
 
 def _content(path: Path) -> bytes:
@@ -382,13 +422,17 @@ def _rows(lines: Sequence[str], *, is_table: bool) -> Sequence[Cells]:
 def _split_lines(lines: Sequence[str], *, is_table: bool) -> Iterable[list[str]]:
     """Split the lines at their commonest delimiter, or at spaces if most lines of a plain text have none."""
     sample = lines[:_FIRST_LINES]
+    delimiter = _commonest_delimiter(sample)
+    if is_table or 2 * sum(delimiter in line for line in sample) > len(sample):
+        return csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
+    return map(_spaced_cells, lines)
+
+
+def _commonest_delimiter(lines: Sequence[str]) -> str:
     counts = {}
     for delimiter in "\t;,|":
-        counts[delimiter] = sum(delimiter in line for line in sample)
-    commonest = max(counts, key=counts.__getitem__)
-    if is_table or 2 * counts[commonest] > len(sample):
-        return csv.reader(lines, delimiter=commonest, skipinitialspace=True)
-    return map(_spaced_cells, lines)
+        counts[delimiter] = sum(delimiter in line for line in lines[:_FIRST_LINES])
+    return max(counts, key=counts.__getitem__)
 
 
 def _are_all_names(cells: Sequence[str], rows: Sequence[Cells], first_line: str) -> bool:
