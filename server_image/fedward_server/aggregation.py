@@ -60,13 +60,20 @@ class Update:
 
 @dataclass(frozen=True, slots=True)
 class Updates:
-    """A round's updates in site order, which are read block by block."""
+    """A round's updates in site order; iterating reads all of them once.
+
+    Yields the same block of every update: shape (sites, block).
+    """
 
     updates: Sequence[Update]
     layout: Layout
 
     def __len__(self) -> int:
         return len(self.updates)
+
+    def __iter__(self) -> Iterator[list[Values]]:
+        for name, start, stop in self.blocks():
+            yield self.read(name, start, stop)
 
     def read(self, name: str, start: int, stop: int) -> list[Values]:
         """Return the flat elements start…stop of a tensor in each update."""
