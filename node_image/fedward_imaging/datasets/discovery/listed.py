@@ -134,7 +134,7 @@ def files_elsewhere(description: Description, paths: Sequence[Path]) -> list[Pat
     if not entries:
         return []
     files = _Files(description, paths)
-    found = []
+    found: list[Path] = []
     for entry in entries:
         images = entry["image"] if isinstance(entry["image"], list) else [entry["image"]]
         found += filter(None, map(files.find, [*images, entry.get("label", "")]))
