@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
@@ -47,21 +47,26 @@ class Inputs:
     Attributes:
         warnings: The warnings about DICOM series that are left out or doubtful.
         account: Which of the input files that are not DICOM were used, and why the others were not.
-        dicom_files: The number of DICOM files. An archive counts as one.
+        dicom_files: The DICOM files. An archive counts as one.
     """
 
     cases: list[Case]
     warnings: list[str]
     account: Account
-    dicom_files: int
+    dicom_files: Collection[Path]
 
     @property
     def files(self) -> str:
         """A line that counts the used input files by their kind."""
         read = [str(group) for group in self.account.files if group.role is not Role.UNUSED]
-        if self.dicom_files:
-            read.append(f"{self.dicom_files} DICOM file{'' if self.dicom_files == 1 else 's'}")
+        if count := len(self.dicom_files):
+            read.append(f"{count} DICOM file{'' if count == 1 else 's'}")
         return ", ".join(read)
+
+    def with_tables(self, inputs: Sequence[Path], tables: Sequence[Path]) -> Inputs:
+        """Return a copy in which these tables among the `inputs` count as used."""
+        scans = [case for case in self.cases if not isinstance(case, DicomCase)]
+        return replace(self, account=account_of_inputs(inputs, scans, self.dicom_files, tables))
 
     @property
     def omissions(self) -> list[str]:
@@ -191,7 +196,7 @@ def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None)
         raise InputError(error.detail or str(error)) from error
     if dicom.cases:
         cases = with_distinct_names([(Path(case.name).absolute(), case) for case in cases] + dicom.cases)
-    return Inputs(cases, dicom.warnings, account, len(dicom.files))
+    return Inputs(cases, dicom.warnings, account, dicom.files)
 
 
 def _load(model: TrainedModel, labels: Labels, log: Log, *, owns_process: bool) -> Predictor:

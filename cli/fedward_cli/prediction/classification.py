@@ -53,8 +53,10 @@ def predict(model: TrainedModel, options: Options) -> bool:
     table = _check_options(options)
     found = find_inputs(model, options.inputs, options.rules)
     cases = _named_after_files(found.cases)
-    classifies_patients = model.plan.data.classifies_patients
-    patients = find_patients(cases, options, model.plan.data) if classifies_patients else None
+    patients = None
+    if model.plan.data.classifies_patients:
+        patients, tables = find_patients(cases, options, model.plan.data)
+        found = found.with_tables(options.inputs, tables)
     patient_table = options.out / PATIENT_TABLE
     page_file = options.out / PAGE
     masks = _find_masks(model, options, found.cases)

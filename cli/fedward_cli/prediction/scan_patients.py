@@ -24,8 +24,10 @@ from fedward_protocol.text import listed
 _PREMISE = "this model classifies patients"
 
 
-def find_patients(cases: Sequence[Case], options: Options, data: Data) -> dict[str, str]:
-    """Return the patient of each scan, by the scan's name. A DICOM file that cannot be read has none.
+def find_patients(cases: Sequence[Case], options: Options, data: Data) -> tuple[dict[str, str], list[Path]]:
+    """Return the patient of each scan, by the scan's name, and the tables that were read for this.
+
+    A DICOM file that cannot be read has no patient.
 
     Raises:
         InputError: a scan's patient is not declared, or one name may stand for several people.
@@ -33,33 +35,35 @@ def find_patients(cases: Sequence[Case], options: Options, data: Data) -> dict[s
     files = [case for case in cases if not isinstance(case, DicomCase)]
     series = [case for case in cases if isinstance(case, DicomCase) and case.scan]
     sources = {"the DICOM headers": _from_headers(series, options.rules)}
+    tables = []
     for folder in dict.fromkeys(given.resolve() for given in options.inputs if given.is_dir()):
-        sources[str(folder)] = _from_folder(folder, files, data)
+        sources[str(folder)], own_tables = _from_folder(folder, files, data)
+        tables += own_tables
     _check_distinct_names(sources)
     patients = {case: patient for own in sources.values() for case, patient in own.items()}
     unknown = [case for case in files if case.name not in patients]
     if unknown and len(cases) == 1:
-        return {cases[0].name: cases[0].name}  # a single scan cannot be averaged with another patient's
+        return {cases[0].name: cases[0].name}, []  # a single scan cannot be averaged with another patient's
     if unknown:
         raise InputError(
             f"{_PREMISE}, but no patient is declared for {listed(map(first_file, unknown), 3)}; give a folder that "
             'names its patients as for training: in the column "patient" of labels.csv, or in dataset.json, such as '
             '{"patientFolder": 1} for a subfolder for each patient'
         )
-    return patients
+    return patients, tables
 
 
-def _from_folder(root: Path, cases: Sequence[Case], data: Data) -> dict[str, str]:
-    """Return the patients that a folder declares for those of the `cases` that lie in it."""
+def _from_folder(root: Path, cases: Sequence[Case], data: Data) -> tuple[dict[str, str], list[Path]]:
+    """Return the patients that a folder declares for those of the `cases` that lie in it, and its tables."""
     paths = {case.name: Path(first_file(case)) for case in cases}
     inside = {name: path.resolve() for name, path in paths.items() if path.is_relative_to(root)}
     if not inside:
-        return {}
+        return {}, []
     try:
-        by_file = find_scan_patients(root, data)
+        by_file, tables = find_scan_patients(root, data)
     except RefusedError as refused:
         raise InputError(f"{root}: {_PREMISE}, but they cannot be read: {explain(refused)}") from refused
-    return {name: by_file[path] for name, path in inside.items() if path in by_file}
+    return {name: by_file[path] for name, path in inside.items() if path in by_file}, tables
 
 
 def _from_headers(cases: Sequence[DicomCase], rules_file: Path | None) -> dict[str, str]:

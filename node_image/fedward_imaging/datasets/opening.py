@@ -128,8 +128,10 @@ def find_labels(root: Path, layout: str) -> Folder:
     return replace(find_cases(root, layout), cases=(), test_cases=())
 
 
-def find_scan_patients(root: Path, data: Data) -> dict[Path, str]:
-    """Return the declared patient of each scan's file, by its resolved path, whether or not the scan has labels.
+def find_scan_patients(root: Path, data: Data) -> tuple[dict[Path, str], list[Path]]:
+    """Return the declared patient of each scan's file, by its resolved path, and the tables that were read for this.
+
+    The scans need no labels.
 
     Raises:
         RefusedError: the folder has no scans, or a declaration is damaged.
@@ -141,7 +143,8 @@ def find_scan_patients(root: Path, data: Data) -> dict[Path, str]:
     for scan, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):
         if has_declared_patient(scan, folder, data):
             by_file |= {path.resolve(): patient for path in scan.image_files}
-    return by_file
+    tables = [table.path for table in folder.tables]
+    return by_file, [*tables, *folder.case_tables, *folder.patient_tables]
 
 
 def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:

@@ -138,13 +138,16 @@ def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account
     )
 
 
-def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Container[Path] = ()) -> Account:
+def account_of_inputs(
+    inputs: Sequence[Path], cases: Sequence[Case], dicom: Container[Path] = (), tables: Iterable[Path] = ()
+) -> Account:
     """Report which of the files given to `fedward predict` are read as scans, and which are unused.
 
     Args:
         inputs: the files and folders that the user has named.
         cases: the scans that were found in `inputs`.
         dicom: the resolved paths of DICOM files. They are left out, because they are reported by series instead.
+        tables: the tables from which the scans' patients are read.
     """
     files = []
     for given in inputs:
@@ -154,6 +157,7 @@ def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Cont
         return Account(())
     folders = [given.resolve() if given.is_dir() else given.parent.resolve() for given in inputs]
     uses = {path: Role.DECLARATION for path in files if path.name == DESCRIPTION} | _uses_of(cases)
+    uses |= dict.fromkeys(tables, Role.TABLE)
     return Account(_groups(Path(os.path.commonpath(folders)), files, uses))
 
 

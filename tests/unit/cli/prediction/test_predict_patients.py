@@ -65,6 +65,16 @@ def test_a_table_names_the_patients_and_a_failed_scan_is_noted(bundle, tmp_path)
     assert "1 of 3" in first["note"]
 
 
+def test_the_table_of_patients_is_not_called_unused(bundle, tmp_path):
+    root = table(pictures(tmp_path / "new", FILES), "patient,diagnosis\nA,\nB,\n")
+    (root / "costs.csv").write_text("item,price\nstain,3\n")
+
+    (unused,) = api.predict(bundle, root, out=tmp_path / "out", quiet=True).warnings[:1]
+
+    assert "costs.csv" in unused
+    assert "labels.csv" not in unused
+
+
 def test_dicom_headers_name_the_patients(bundle, tmp_path):
     for number, patient in enumerate(["a1", "a1", "b2"]):
         values = np.random.default_rng(number).integers(0, 255, (20, 20))
