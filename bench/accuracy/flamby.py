@@ -14,12 +14,12 @@ from statistics import fmean, stdev
 
 from bench import Row
 from bench.commands import FEDWARD, cpu_seconds
-from fedward_cli.records import read_result
+from fedward_cli.records import Result, read_result
 
 EXAMPLE = Path(__file__).parents[2] / "examples/heart_disease/train.py"
 SITES = ("cleveland", "hungarian", "switzerland", "va")
 _ADAPTIVE = "serverLearningRate: 0.01, beta2: 0.999, tau: 1.0e-8"
-_TOLERANCE = 0.03
+_TOLERANCE = 0.02
 """By how much an accuracy may be below the paper's. Seeds differ by about as much."""
 
 
@@ -57,4 +57,10 @@ def accuracy(source: Path, out: Path, method: Method, seed: int) -> float:
     sites = [f"--site={site}={source}" for site in SITES]
     settings = ["--rounds=15", "--set=training.localSteps=100", f"--set=seed={seed}"]
     cpu_seconds(*FEDWARD, "run", EXAMPLE, *sites, *settings, "--out", out, *method.options)
-    return read_result(out).metrics["accuracy"]
+    return accuracy_of_patients(read_result(out))
+
+
+def accuracy_of_patients(result: Result) -> float:
+    """Return the accuracy over all sites' patients. `result.metrics` would count each site the same instead."""
+    by_site = [site.metrics["accuracy"] for site in result.sites]
+    return sum(each.sum for each in by_site) / sum(each.count for each in by_site)
