@@ -85,7 +85,8 @@ def test_a_classifier_keeps_its_threshold_until_it_is_trained_on(thresholds, kep
     training, _ = planned(COLOUR_HOSPITAL, earlier)
 
     assert (scoring.data.targets[0].threshold, scoring.data.modalities, warnings) == (kept, ("image",), [])
-    assert preparation(training) == preparation(earlier.plan)
+    without_share = earlier.plan.data.model_copy(update={"positive_shares": None})
+    assert preparation(training) == preparation(earlier.plan.model_copy(update={"data": without_share}))
 
 
 def test_a_private_head_is_scored_as_one():
