@@ -107,7 +107,8 @@ class DataFiles:
         for dataset in (self, *self.sites.values()):
             found = dataset._contents()
             contents |= {path: found[path] for path in dataset._files if path in found}
-        return self._combined(contents)
+        # They also gave a digest to an empty folder, as a program with made-up data has.
+        return self._combined(contents) or hashlib.sha256().hexdigest()
 
     def _newer(self, since: float) -> str:
         datasets = [self, *self.sites.values()]

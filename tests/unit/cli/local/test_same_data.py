@@ -94,6 +94,12 @@ def test_a_finished_run_is_reused_if_and_only_if_its_files_are_the_same(files, o
             assert (found.resolve() == folder.out) == (content_of(root) == files)
 
 
+def test_a_folder_that_was_empty_for_an_earlier_release_has_changed_only_once_it_has_a_file(tmp_path):
+    stored = hashlib.sha256(b"").hexdigest()
+    assert DataFiles(tmp_path).changes(0, stored) == ""
+    assert DataFiles(write(tmp_path, {"a.png": b"scan"})).changes(0, stored) != ""
+
+
 def bytes_read():
     return int(Path("/proc/self/io").read_text().split()[1])
 
