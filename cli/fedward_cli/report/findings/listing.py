@@ -16,6 +16,7 @@ from fedward_cli.report.data import filters
 from fedward_cli.report.findings.course import course_findings
 from fedward_cli.report.findings.data_sets import data_findings
 from fedward_cli.report.findings.labels import label_findings
+from fedward_cli.report.findings.server_steps import short_step_findings
 from fedward_cli.report.score_caveats import score_findings
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.weaknesses import POOR_MODEL, model_findings
@@ -59,6 +60,7 @@ def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
         [
             *label_findings(result),
             *course_findings(result, out),
+            *short_step_findings(result, out, records),
             *model_findings(board, result, applied, _unused_settings(out)),
             *protections(result, applied, records),
             *data_findings(result, checked.warnings),

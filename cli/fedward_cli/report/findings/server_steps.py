@@ -1,0 +1,50 @@
+"""The finding about an aggregation rule whose steps are too short for the model to learn."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from statistics import median
+
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Finding, Result
+from fedward_cli.records.rounds import RoundRecord
+from fedward_cli.report.wording import plural
+from fedward_protocol.plan import FedAdam, FedYogi, NormClippedMean
+
+_LONGEST_ADAPTIVE_STEP = 2
+"""In server learning rates, about the most that FedAdam or FedYogi changes a weight in a round."""
+_SHORT_SHARE = 0.5
+_FEWEST_FULL_STEPS = 5
+"""A job with enough rounds makes up for short steps, once they add up to this many whole updates."""
+
+
+def short_step_findings(result: Result, out: Path, records: Iterable[RoundRecord]) -> Iterator[Finding]:
+    """Yield a warning if the hub has applied so little of the updates that the model has hardly trained.
+
+    Under secure aggregation the updates' lengths are unknown, so there is no such warning.
+    """
+    norms = [record.update.norm for record in records if record.update and record.update.norm]
+    if not (norms and result.model and result.state == "Completed"):
+        return
+    try:
+        rule = Folder(out).read_plan().aggregation
+    except (OSError, InputError):  # the folder was passed on without its plan
+        return
+    if isinstance(rule, NormClippedMean):
+        field, longest = "maxNorm", rule.max_norm
+    elif isinstance(rule, FedAdam | FedYogi) and result.model.parameters:
+        field = "serverLearningRate"
+        longest = _LONGEST_ADAPTIVE_STEP * rule.server_learning_rate * math.sqrt(result.model.parameters)
+    else:
+        return
+    share = longest / median(norms)
+    if share < _SHORT_SHARE and share * result.rounds_done < _FEWEST_FULL_STEPS:
+        yield Finding(
+            code="StepsShortened",
+            message=f"The model may be undertrained. In each of its {plural(result.rounds_done, 'round')}, "
+            f"{rule.algorithm} moved it by at most about {100 * share:.2g} % of the length of a usual update.",
+            remedy=f"Raise aggregation.{field}, add rounds, or use FedAvg.",
+        )
