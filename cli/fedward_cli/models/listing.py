@@ -23,11 +23,14 @@ def choose_model(receipts: Sequence[Receipt], name: str) -> Receipt:
     """Find a model by its job's name, with or without the namespace at the hub, or by its ID.
 
     Raises:
-        InputError: there is none, or there are several.
+        InputError: there is none, or several jobs have that name.
     """
     # IDs first: a job can have any name.
     found = [each for each in receipts if name in (each.plan_digest[:_ID_LENGTH], each.plan_digest)]
     found = found or [each for each in receipts if name in (each.job.name, _job(each))]
+    if len({each.job.uid for each in found}) == 1:
+        # A local run that was continued with more rounds has a model for each length.
+        return max(found, key=lambda each: (each.model.round, each.received_at))
     if len(found) > 1:
         raise InputError(f"{len(found)} jobs were called {name}; name one by its ID:\n{show_models(found)}")
     if not found:

@@ -19,11 +19,11 @@ def liver_plan(uid="uid-00001", local=()):
     return plan.model_copy(update={"job": job, "model": plan.model.model_copy(update={"local": local})})
 
 
-def keep(root, plan, more=None, problem="", weights=WEIGHTS):
+def keep(root, plan, more=None, problem="", weights=WEIGHTS, model_round=7):
     """Write a job's folder of a store."""
 
     def described(content):
-        return KeptFile(sha256=hashlib.sha256(content).hexdigest(), nbytes=len(content), round=7)
+        return KeptFile(sha256=hashlib.sha256(content).hexdigest(), nbytes=len(content), round=model_round)
 
     files = {"plan.json": plan.canonical()} | ({} if problem else {"model.safetensors": weights}) | (more or {})
     folder = root / "models" / plan.digest().hex()

@@ -66,6 +66,16 @@ def test_jobs_of_one_name_are_told_apart_and_never_mixed(tmp_path, get):
     assert "contains something else" in get(name=second, code=2).err
 
 
+def test_the_name_of_a_continued_run_stands_for_its_latest_model(tmp_path, get):
+    for count in (4, 8, 6):
+        rounds = liver_plan().rounds.model_copy(update={"count": count})
+        keep(tmp_path, liver_plan().model_copy(update={"rounds": rounds}), model_round=count)
+
+    get()
+
+    assert open_model(tmp_path / "out").plan.rounds.count == 8
+
+
 @pytest.mark.parametrize("name", ["plan.json", "model.safetensors"])
 def test_a_changed_file_is_refused_in_the_store_and_in_the_copy(tmp_path, get, name):
     folder = keep(tmp_path, liver_plan())
