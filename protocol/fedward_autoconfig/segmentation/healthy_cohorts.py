@@ -15,7 +15,9 @@ def lack_of_findings(sites: Collection[str], statistics: Mapping[str, Statistics
 
     A count that a site withholds is unknown, and so are those of a site without statistics.
     """
-    if data.targets or not all(site in statistics for site in sites):
+    if data.targets or data.is_unlabelled or data.format == "files":
+        return ""  # such a job does not learn from these masks
+    if not all(site in statistics for site in sites):
         return ""
     labels = [label for site in sites for label in trained_labels(data.regions, statistics[site])]
     labels = [label for label in labels if label.name != "ignore"]

@@ -82,6 +82,9 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     Raises:
         RefusedError: DATASET_EMPTY, DATASET_UNREADABLE, or DATASET_FORMAT_UNKNOWN with what was found instead.
     """
+    # Layouts are imported without image libraries.
+    from fedward_imaging.datasets.discovery.healthy_cohorts import without_doubtful_health
+
     files, unopened = walk(root)
     # Converted datasets below a BraTS release do not describe it.
     description = find_description(root, [path for path in files if wanted not in RELEASES or path.parent == root])
@@ -90,7 +93,8 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     except UndescribedError as refused:
         refused.narrow(partial(_usable_choices, root, description, files))
         raise
-    folder = with_test_scans(replace(folder, unopened=unopened), description)
+    folder = without_doubtful_health(root, replace(folder, unopened=unopened), files)
+    folder = with_test_scans(folder, description)
     return with_warning_of_divided_patients(_with_patients_and_split(folder, description, files))
 
 

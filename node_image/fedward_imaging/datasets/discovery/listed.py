@@ -94,16 +94,12 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
         # Challenges list validation scans whose labels they withhold.
         test += validation
         validation = []
-    has_list = "training" in document or isinstance(document.get("dataset"), dict)
-    if not has_list:
+    if "training" not in document and not isinstance(document.get("dataset"), dict):
         held_out = {_identity(files, entry) for entry in validation + test}
         training = [entry for entry in training if _identity(files, entry) not in held_out]
     entries = _with_splits(description, training, validation)
     _check_one_split_each(files, entries, test)
     cases, repeated = _distinct_cases(files, entries)
-    # A listed mask that is missing is a fault, and no sign of health.
-    if description.missing_is_empty and not has_list:
-        cases = [case if case.label or case.masks or case.fault else replace(case, is_blank=True) for case in cases]
     further = _labelled_held_out(files, test, cases)
     scored = {case.image_files for case in further}
     test_cases = tuple(case for entry in test if (case := _case(files, entry)).image_files not in scored)
@@ -156,7 +152,12 @@ def _training_entries(files: _Files) -> list[dict[str, Any]]:
         return [_entry(entry, "dataset") | {"name": name} for name, entry in document["dataset"].items()]
     if "training" in document:
         return _entries(document, ["training"])
-    return [{"image": stem, "label": _label_stem(stem)} for stem in _training_stems(files)]
+    return [_entry_of_stem(stem) for stem in _training_stems(files)]
+
+
+def _entry_of_stem(stem: str) -> dict[str, Any]:
+    """Return the entry of a scan that no list names, and whose mask therefore need not exist."""
+    return {"image": stem, "label": _label_stem(stem), "is_unlisted": True}
 
 
 def _entries(document: dict[str, Any], keys: Sequence[str]) -> list[dict[str, Any]]:
@@ -183,15 +184,21 @@ def _entry(given: Any, key: str) -> dict[str, Any]:
 
 def _labelled_held_out(files: _Files, test: list[dict[str, Any]], known: Sequence[Case]) -> list[Case]:
     """Return the further cases that have labels: those of the `test` list, and those of folders such as imagesTs."""
-    entries = [(entry, TEST) for entry in test if "label" in entry]
+    groups = [(test, TEST)]
     for folder, split in _HELD_OUT_FOLDERS.items():
         stems = _case_stems(files, [stem for stem in files.by_stem if stem.startswith(f"{folder}/")])
-        entries += [({"image": stem, "label": _label_stem(stem)}, split) for stem in stems]
+        groups.append(([_entry_of_stem(stem) for stem in stems], split))
+    entries = []
+    for group, split in groups:
+        # A split without any mask is that of a challenge, and does not consist of healthy patients.
+        if any(_case(files, entry).is_labelled for entry in group):
+            entries += [(entry, split) for entry in group]
     used = {path for case in known for path in case.image_files}
     names = {case.name for case in known}
     cases = []
-    for entry, split in entries:
-        case = _case(files, entry)
+    # The scans with masks come first, because a list may name without its mask a scan that has one in labelsTs.
+    for entry, split in sorted(entries, key=lambda each: not _case(files, each[0]).is_labelled):
+        case = _with_missing_mask(files, entry)
         if case.is_labelled and used.isdisjoint(case.image_files):
             # A split may have its own numbers. The known cases keep their names, by which a job's cohort has them.
             name = _identity(files, entry).replace("/", "_") if case.name in names else case.name
@@ -269,7 +276,7 @@ def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | Non
     cases: dict[tuple[str, tuple[Path, ...]], Case] = {}
     repeated = []
     for entry, split in entries:
-        case = replace(_case(files, entry), side=split)
+        case = replace(_with_missing_mask(files, entry), side=split)
         key = (_identity(files, entry), case.files)
         if key in cases:
             repeated.append(case.name)
@@ -290,6 +297,19 @@ def _with_telling_names(cases: list[Case], paths: list[Path]) -> list[Case]:
     if not is_in_two_splits and not are_all_equal:
         return cases
     return [replace(case, name=name) for case, name in zip(cases, names_by_path(paths), strict=True)]
+
+
+def _with_missing_mask(files: _Files, entry: dict[str, Any]) -> Case:
+    """Return an entry's case, which is healthy if it has no mask and the dataset declares such scans to be so."""
+    case = _case(files, entry)
+    if case.label or case.masks or case.fault or not files.description.missing_is_empty:
+        return case
+    if "label" in entry and not entry.get("is_unlisted"):
+        return case  # a listed mask that is missing is a fault, and no sign of health
+    stem = _identity(files, entry)
+    if _label_stem(stem) != stem and files.has_labels(_label_stem(stem)):
+        return case  # the list has left out a mask that exists
+    return replace(case, is_blank=True)
 
 
 def _case(files: _Files, entry: dict[str, Any]) -> Case:

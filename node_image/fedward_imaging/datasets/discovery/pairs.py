@@ -119,9 +119,14 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, advice)
     if has_masks:
         advice = "give each mask the file name of its scan, or "
+    elif description.missing_is_empty:
+        advice = (
+            "if nobody has a finding, no mask shows which files are the scans, so give their paths in dataset.json, "
+            'as in {"scanPath": "{case}/ct.nii.gz", "maskPath": "{case}/mask.nii.gz"}. The masks need not exist. '
+            "If the masks are in this folder, "
+        )
     else:
-        if not description.missing_is_empty:
-            advice += '. If nobody has a finding, set "missingMasks": "empty" in dataset.json'
+        advice += '. If nobody has a finding, set "missingMasks": "empty" in dataset.json'
         advice += ". To classify, give the table's column of classes with --target. If the masks are in this folder, "
     return UndescribedError(cause, Suggestions(description, files).for_unpaired, advice, has_masks=has_masks)
 
