@@ -61,7 +61,8 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
         targets = {class_name(target.name): target.name for each in sites.values() for target in each.targets}.values()
     if targets:
         dimensions = [each for each in _grids(sites) if each.code == NoticeCode.DIMENSIONS_DIFFER]
-        classes = compare_classes({site: each.targets for site, each in sites.items()}, targets)
+        cases = {site: each.cases for site, each in sites.items()}
+        classes = compare_classes({site: each.targets for site, each in sites.items()}, targets, cases)
         return [*dimensions, *_channels(sites), *classes]
     by_name: dict[str, dict[str, LabelStatistics]] = defaultdict(dict)
     for site, each in sites.items():
@@ -81,9 +82,14 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
     ]
 
 
-def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Difference]:
-    """Return warnings about each of `targets` whose classes differ between the sites in their names or frequencies."""
-    return [difference for target in targets for difference in _classes(sites, target)]
+def compare_classes(
+    sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str], cases: Mapping[str, int] | None = None
+) -> list[Difference]:
+    """Return warnings about each of `targets` whose classes differ between the sites in their names or frequencies.
+
+    `cases` has each site's number of all cases, which shows whether its named classes cover them.
+    """
+    return [difference for target in targets for difference in _classes(sites, target, cases or {})]
 
 
 def _by_site(values: Mapping[str, str]) -> str:
@@ -234,7 +240,9 @@ def _overlap(sites: _Sites) -> Iterator[Difference]:
         yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
 
 
-def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[Difference]:
+def _classes(
+    sites: Mapping[str, Sequence[TargetStatistics]], target: str, all_cases: Mapping[str, int]
+) -> Iterator[Difference]:
     found = {
         site: next((each.classes for each in targets if class_name(each.name) == class_name(target)), ())
         for site, targets in sites.items()
@@ -262,6 +270,9 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
         if any(_differ_strongly(first, second) for first in shares.values() for second in shares.values()):
             percentages = {site: f"{100 * cases / total:.0f} %" for site, (cases, total) in shares.items()}
             message = f'the share of {names[key]} in "{target}" is {_by_site(percentages)}'
+            # The other cases have no class, or one whose name is withheld.
+            if partial := [site for site in shares if totals[site] < all_cases.get(site, 0)]:
+                message += f"; at {listed(partial)} that is among the cases of the named classes only"
             remedy = (
                 "Check that the sites define the classes the same way. A model can learn to recognise the site "
                 "instead of the class, so judge it by its per-site scores."
