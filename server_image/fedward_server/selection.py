@@ -102,7 +102,7 @@ class Candidate:
         ordered = {site: reports[site] for site in plan.sites if site in reports}
         score = combine(list(ordered.values()), [metric]).get(metric) if metric else None
         if scores_only_healthy(list(ordered.values()), metric):
-            # Every model with a false positive scores 0 there, so the untrained one would win the tie.
+            # Only a model with false positives has a score there, so it would win over one without any.
             score = None
         scored: frozenset[str] = frozenset()
         if score is not None:

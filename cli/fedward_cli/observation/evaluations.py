@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from fedward_cli.observation.observe import History
 from fedward_cli.records import SPLITS, SiteResult, Split
@@ -28,10 +29,17 @@ _SPLIT_NAMES: Mapping[Split, str] = {"validation": "validation", "test": "test",
 """A site that only tests can be another hospital or a held-out test set, so no message here calls it external."""
 
 
-def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: History) -> Evaluations:
-    """Return the sites' evaluations of `model`, by split and site. Evaluations of other rounds' models are ignored."""
+def evaluations_of(
+    model: pb.ModelRef, sites: Sequence[SiteResult], history: History, *, has_samples: bool = False
+) -> Evaluations:
+    """Return the sites' evaluations of `model`, by split and site. Evaluations of other rounds' models are ignored.
+
+    `has_samples` says that the rounds have validated only samples, whose sums must not pass for those of all patients.
+    """
     found: Evaluations = {split: {} for split in SPLITS}
     summaries = history.summaries(model.round)
+    if has_samples:
+        summaries = {site: replace(each, moments={}, presence={}) for site, each in summaries.items()}
     summaries |= {site: Summaries.read(each.summaries) for site, each in history.validation_of_best().items()}
     asked = {record.site for record in history.records if record.evaluated_round == model.round}
     are_counted = any(site.validation_cases for site in sites)
@@ -151,7 +159,7 @@ def validated_only_healthy(plan: Plan, history: History) -> Iterator[str]:
     if scored:
         yield Advice(
             "only healthy patients had a validation score, so validation did not select the model",
-            "raise data.validationFraction, so that a site validates on enough ill patients",
+            "check that a training site has findings, and raise data.validationFraction so that it validates on them",
         )
 
 

@@ -106,7 +106,9 @@ def result_of(
     regions = record.scored_regions if record else ()
     decision_rule = record.decision_rule if record else None
     thresholds = decision_rule.thresholds() if decision_rule else {}
-    evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
+    evaluations = {}
+    if model and ending.state != "Running":
+        evaluations = evaluations_of(model, sites, history, has_samples=plan.compares_on_samples)
     subgroups = tuple(subgroup_scores(plan, evaluations, thresholds))
     scored_splits = [
         CombinedEvaluation(split, by_name, regions, decision_rule) for split, by_name in evaluations.items()

@@ -9,7 +9,9 @@ from scipy.stats import binomtest
 from tests.unit.node.scoring import new_job, released, trainers_evaluation
 
 import fedward
-from fedward_cli.observation.evaluations import gaps
+from fedward_cli.observation.evaluations import evaluations_of, gaps
+from fedward_cli.observation.observe import History
+from fedward_cli.records import SiteResult
 from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
 from fedward_cli.records.metrics import means
 from fedward_imaging.segmentation.clinical_scores import scores_of_case, scores_of_region
@@ -21,6 +23,7 @@ from fedward_node.gateway.scores.evaluations import release
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.scores.presence import BY_PRESENCE
 from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
 
 # Each case is the lengths of a drawn and of a predicted line, which start at the same pixel.
 ILL = [(10, predicted) for predicted in (4, 6, 7, 8, 12, 14)]
@@ -147,3 +150,17 @@ async def test_only_sums_of_the_jobs_regions_leave_and_are_audited(site):
         "false_alarms_tumour",
     }
     assert site.audit.of("evaluation")[0]["presence"].keys() == set(left.summaries.presence)
+
+
+@pytest.mark.parametrize("min_cases", [1, 5])
+async def test_a_validation_sample_gives_no_figure_of_all_patients(site, min_cases, tmp_path):
+    sample = at_the_hub(site, min_cases, is_test=False, tumour=ILL + [MARKED] * 10)
+    history = History(tmp_path)
+    report = pb.UpdateReport(summaries=sample.summaries.message())
+    history.take(pb.Observation(site_round=pb.SiteRound(site="north", round=2, evaluated_round=1, report=report)))
+    # The site has left before the validation of all its patients.
+    north = SiteResult(name="north", validation_cases=100)
+
+    found = evaluations_of(pb.ModelRef(round=1), [north], history, has_samples=True)
+
+    assert not figures(**found["validation"])
