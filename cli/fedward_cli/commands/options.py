@@ -104,6 +104,8 @@ def is_folder(job: str, cluster_option: object) -> bool:
         if (Path(job) / "run" / "plan.json").exists() or (Path(job) / "result.json").exists():
             return True
         raise InputError(f"{job}: is not the --out folder of a run; for a FederatedJob of this name add -n NAMESPACE")
+    if "/" in job and Path(job).is_dir():
+        raise InputError(f"{job}: is a folder, but --out and --namespace are for a job on a cluster; leave them out")
     if "/" in job:
         raise InputError(f"{job}: there is no such folder")
     return False

@@ -33,6 +33,7 @@ def test_help_imports_nothing_slow_and_lists_every_command():
         (("plan", "nowhere.yaml"), 2, "error: nowhere.yaml: No such file or directory"),
         (("run",), 2, "error: name a job file, a training program or a bundle"),
         (("report", "runs/nowhere"), 2, "error: runs/nowhere: there is no such folder"),
+        (("report", "./", "--out", "other"), 2, "error: ./: is a folder, but --out"),
         (("report", "."), 2, "error: .: is not the --out folder of a run"),
         (("doctor",), 2, "needs kubectl on the PATH"),
         (("audit", "verify", "."), 2, "contains 0 audit logs"),
