@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export MYPY_CACHE_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/mypy
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process times test-all release-suites cluster-thorough extended-thorough e2e-thorough test-images cluster cluster-all extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
+.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process times test-all release-suites cluster-thorough extended-thorough e2e-thorough test-images cluster cluster-all extended extended-all studies kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -103,9 +103,12 @@ cluster-thorough: setup
 extended: setup ## the first tutorial, the slow guards against leaks, and runs of the oldest and the newest release
 	@$(PYTEST) -n $(WORKERS) -rfEs $(call stage,extended)
 extended-all: setup ## the same, all tutorials and examples, further trainings, simulations, and the releases in between
-	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended or thorough' $(NO_CLUSTERS)
+	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended or thorough' $(NO_CLUSTERS) --ignore=tests/studies
 extended-thorough: setup
-	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(NO_CLUSTERS)
+	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(NO_CLUSTERS) --ignore=tests/studies
+# One worker is enough, because the sites of a study train side by side.
+studies: setup  ## train tiny studies that meet every pair of features, and plan the real datasets with each protection
+	@$(PYTEST) -rfEs -m thorough tests/studies
 kueue: setup    ## test trainers behind the Kueue in FEDWARD_TEST_KUEUE (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions

@@ -26,7 +26,7 @@ lane e2e-thorough tutorial upgrade cluster-thorough </dev/null &
 set +m
 # An interrupt lets pytest stop its containers.
 trap 'kill -INT -- -$!; wait; exit 130' INT
-lane extended-thorough installs
+lane extended-thorough studies installs
 wait
 
 [ -n "${FEDWARD_TEST_DATA:-}" ] || echo "The tests on real data were skipped, because FEDWARD_TEST_DATA is not set."

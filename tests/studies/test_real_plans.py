@@ -1,0 +1,102 @@
+"""A protection changes only its own fields in the plan of each real dataset."""
+
+import os
+from fnmatch import fnmatchcase
+from functools import cache
+from pathlib import Path
+
+import pytest
+from tests.studies.jobs import MIN_CASES, PROTECTIONS, write_job
+
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.loading import load_job
+
+pytestmark = [pytest.mark.thorough, pytest.mark.torch]
+
+DATASETS = {
+    "blood-cells": "cell",
+    "brain-tumour": None,
+    "breast-ultrasound": None,
+    "glioblastoma": None,
+    "head-neck": None,
+    "heart": None,
+    "hippocampus": None,
+    "nodule-cubes": "suspicion",
+    "nodules": "rating",
+    "skin": "diagnosis",
+    "vessels": None,
+}
+"""The folders in FEDWARD_TEST_DATA, each with the column to classify by, or None to segment."""
+
+FEW_SITES = ("head-neck", "hippocampus", "vessels")
+"""The datasets with fewer than the three sites that a secure sum needs."""
+TOO_SMALL = "tcia05"
+"""The site that has fewer patients than `MIN_CASES`, and so could not take part."""
+
+_CLASS_SHARES = ("data.decisionWeights.*", "data.positiveShares.*")
+_SCAN_STATISTICS = ("training.predictionChecks", "training.coarseProfile")
+# Noise selects another recipe. It leaves the channels, their scaling, the labels and the classes as they are.
+_RECIPE = (
+    *("model.network.*", "model.trainable", "aggregation.*", "rounds.count", "rounds.patience", "rounds.deadlineS"),
+    *("training.[!n]*", "evaluation.every", "evaluation.early", *_CLASS_SHARES),
+)
+MAY_DIFFER = {
+    "policy": ("data.fitSplit", *_CLASS_SHARES),
+    "secure": ("aggregation.secure", "training.weightCap"),
+    "partial": ("privacy.filters*", "aggregation.serverLearningRate", *_SCAN_STATISTICS),
+    "noise": ("privacy.filters*", *_RECIPE),
+    "private": ("evaluation.noise.*", "evaluation.metric", "evaluation.direction", "data.validationFraction", *_RECIPE),
+}
+CASES = [(name, each) for name in DATASETS for each in MAY_DIFFER if not (each == "secure" and name in FEW_SITES)]
+
+
+def sites_in(dataset):
+    if not (root := os.environ.get("FEDWARD_TEST_DATA")):
+        pytest.skip("needs real scans in FEDWARD_TEST_DATA")
+    folder = Path(root, dataset)
+    if (folder / "dataset.json").exists():
+        return {dataset: folder}
+    return {site.name: site for site in sorted(folder.iterdir()) if site.is_dir() and site.name != TOO_SMALL}
+
+
+def fields_of(document, prefix=""):
+    """Return a plan's values by their paths. A list of sections, such as one for each channel, is numbered."""
+    if isinstance(document, list) and document and isinstance(document[0], dict):
+        document = dict(enumerate(document))
+    if not isinstance(document, dict):
+        return {prefix.removesuffix("."): document}
+    fields = {}
+    for name, value in document.items():
+        fields |= fields_of(value, f"{prefix}{name}.")
+    return fields
+
+
+@pytest.fixture(scope="module")
+def plan(tmp_path_factory):
+    @cache
+    def plan(dataset, protection):
+        sites = sites_in(dataset)
+        settings = {"model.auto": {"effort": "quick"}, "data.dataset": "real", "sites.names": list(sites)}
+        if target := DATASETS[dataset]:
+            settings["data.targets"] = [{"name": target}]
+        settings |= PROTECTIONS.get(protection, {})
+        min_cases = MIN_CASES if protection == "policy" else 0
+        file = write_job(tmp_path_factory.mktemp("plan") / "job.yaml", settings, sites, min_cases=min_cases)
+        job = configure_job(load_job(file, [], {}), lambda _: None, file.with_name("out"))
+        return fields_of(job.check_local().plan().model_dump(mode="json", by_alias=True, exclude={"job"}))
+
+    return plan
+
+
+@pytest.mark.parametrize(("dataset", "protection"), CASES)
+def test_a_protection_changes_only_its_own_fields(plan, dataset, protection):
+    plain, protected = plan(dataset, "open"), plan(dataset, protection)
+
+    unexpected = {}
+    for path in plain.keys() | protected.keys():
+        may_differ = any(fnmatchcase(path, pattern) for pattern in MAY_DIFFER[protection])
+        if plain.get(path) != protected.get(path) and not may_differ:
+            unexpected[path] = (plain.get(path), protected.get(path))
+
+    assert protected != plain
+    assert not unexpected
