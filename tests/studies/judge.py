@@ -26,9 +26,9 @@ CAUSES = {
 
 No absence is among them, because the hospitals' patients are alike.
 """
-_BLAMING = {*Cause, *NoticeCode, "LabelsContradicted", "WrongLabelsLearnt"}
-_TRUE_OF = {"tenth": ["ClassTiny"]}
-"""The codes about a dataset that state a fact, by the value that makes it one."""
+_COUNTS = {"ClassTiny", "ClassesDiffer"}
+"""These codes only state how few patients a class has, which is true of tiny studies."""
+_BLAMING = {*Cause, *NoticeCode, "LabelsContradicted", "WrongLabelsLearnt"} - _COUNTS
 _HEADLINE = re.compile(r"^(?:Test|Validation) (?:AUC|[Dd]ice)\D*(\d\.\d+)", re.MULTILINE)
 _ROUNDING = 0.005
 
@@ -194,10 +194,9 @@ class Run:
             yield f"The terminal shows {headlines}, but the result has {overall}."
 
     def _blame_faults(self):
-        true = {code for value in self.study.values for code in _TRUE_OF.get(value, ())}
         for warning in self._warnings:
             blames_labels = "correct the labels" in warning["remedy"]
-            if blames_labels or warning["code"] in _BLAMING - true:
+            if blames_labels or warning["code"] in _BLAMING:
                 yield f"{warning['code']} blames the data: {warning['message']} {warning['remedy']}"
 
     def _count_faults(self):

@@ -41,11 +41,16 @@ _RECIPE = (
     *("training.[!n]*", "evaluation.every", "evaluation.early", *_CLASS_SHARES),
 )
 MAY_DIFFER = {
-    "policy": ("data.fitSplit", *_CLASS_SHARES),
+    # Without validation scores, a linear head fits one penalty instead of choosing among several.
+    "policy": ("data.fitSplit", "training.penalties", "rounds.count", *_CLASS_SHARES),
     "secure": ("aggregation.secure", "training.weightCap"),
-    "partial": ("privacy.filters*", "aggregation.serverLearningRate", *_SCAN_STATISTICS),
+    "partial": ("privacy.filters*", "aggregation.serverLearningRate", "data.positiveShares.*", *_SCAN_STATISTICS),
     "noise": ("privacy.filters*", *_RECIPE),
     "private": ("evaluation.noise.*", "evaluation.metric", "evaluation.direction", "data.validationFraction", *_RECIPE),
+}
+ALSO_DIFFERS = {
+    ("head-neck", "private"): ("training.normalization.*",),  # ε does not cover the statistics behind a CT window
+    ("skin", "policy"): ("data.targets.0.classes",),  # no site has enough patients to name the class df
 }
 CASES = [(name, each) for name in DATASETS for each in MAY_DIFFER if not (each == "secure" and name in FEW_SITES)]
 
@@ -91,10 +96,11 @@ def plan(tmp_path_factory):
 @pytest.mark.parametrize(("dataset", "protection"), CASES)
 def test_a_protection_changes_only_its_own_fields(plan, dataset, protection):
     plain, protected = plan(dataset, "open"), plan(dataset, protection)
+    patterns = MAY_DIFFER[protection] + ALSO_DIFFERS.get((dataset, protection), ())
 
     unexpected = {}
     for path in plain.keys() | protected.keys():
-        may_differ = any(fnmatchcase(path, pattern) for pattern in MAY_DIFFER[protection])
+        may_differ = any(fnmatchcase(path, pattern) for pattern in patterns)
         if plain.get(path) != protected.get(path) and not may_differ:
             unexpected[path] = (plain.get(path), protected.get(path))
 

@@ -1,4 +1,4 @@
-"""The cases of the bundle in `train.yaml`. It reads the files itself, and so must follow dataset.json itself."""
+"""The cases of the bundle in `train.yaml`. It reads the files itself."""
 
 import json
 from pathlib import Path
