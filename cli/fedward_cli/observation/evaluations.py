@@ -71,7 +71,7 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = (), unfitted: 
     validated = [name for name, site in found["validation"].items() if not _is_empty(site)]
     unscored = [site for site in plan.training_sites if site not in validated and site not in unfitted]
     if validated and unscored:
-        cause = "where the final model was not evaluated, or the gateway withheld its validation scores"
+        cause = "where the final model was not evaluated, no validation case has a score, or the gateway withheld them"
         if plan.data.fits_split:
             cause = "where minCases leaves no validation split, or no validation scores were released"
         if not plan.data.validation_fraction:
@@ -186,7 +186,7 @@ def _causes_of_empty_test(plan: Plan) -> str:
     if plan.evaluation.noise:
         causes += ", or the patientBudget is spent"
     if not plan.model.is_built_in:
-        causes += ", or the program does not call task.submit_test()"
+        causes += ", or the program does not call task.submit_test() with a finite score"
     return causes
 
 

@@ -32,6 +32,8 @@ _COMPARE_DATA = (
 )
 _KEEP_TEST = "Tune settings on the validation set only. Tuning on the test set makes its scores optimistic."
 _PREDICTED = " of the structures are predicted "
+_RULES_WITH_OWN_STEPS = ("FedAdam", "FedYogi", "NormClippedMean")
+"""The aggregation rules whose settings, and not the updates, decide how far the model moves in a round."""
 _CROP_SHARE = "training.foregroundFraction"
 
 
@@ -117,14 +119,17 @@ def _weak_features(board: list[SplitScores], result: Result) -> Iterator[Finding
 
 
 def _known_cause(result: Result, filters: Filters) -> str:
-    """Return advice to correct wrong labels, or to suspect privacy mechanisms, as the cause of a poor model.
+    """Return advice to correct wrong labels, or to suspect noise, filters or the rule, as the cause of a poor model.
 
-    The text is empty if the run has neither.
+    The text is empty if the run has none of them.
     """
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check and not site.is_external}
     if faulty := [site for site, verdict in verdicts.items() if verdict.reason in tuple(Cause)]:
         return f"First correct the labels of {show_names(faulty)}."
-    if mechanisms := costly_mechanisms(result, filters):
+    mechanisms = costly_mechanisms(result, filters)
+    if result.network and result.network.aggregation in _RULES_WITH_OWN_STEPS:
+        mechanisms.append(f"the size of the steps of {result.network.aggregation}")
+    if mechanisms:
         return f"The cause may be {' or '.join(mechanisms)}. Rule that out before you change other settings."
     return ""
 

@@ -223,3 +223,12 @@ def test_a_low_dice_whose_cause_is_withheld_is_not_blamed_on_misses(tmp_path):
     for text in screening(tmp_path, ("dice", 0.164, 36), traits=(Trait.MAY_WITHHOLD_SCORES,)):
         assert "do not show how much" in text
         assert "fails to detect" not in text
+
+
+@pytest.mark.parametrize(("rule", "is_suspected"), [("FedAdam", True), ("NormClippedMean", True), ("FedAvg", False)])
+def test_a_rule_that_sets_the_size_of_its_steps_is_suspected_of_a_poor_model(rule, is_suspected, tmp_path):
+    network = runs.result().network.model_copy(update={"aggregation": rule})
+
+    terminal, _, _ = texts(tmp_path, GOOD | {"dice_cyst": 0.05}, network=network)
+
+    assert (f"steps of {rule}" in terminal) == is_suspected
