@@ -28,7 +28,7 @@ No absence is among them, because the hospitals' patients are alike.
 """
 _COUNTS = {"ClassTiny", "ClassesDiffer"}
 """These codes only state how few patients a class has, which is true of tiny studies."""
-_BLAMING = {*Cause, *NoticeCode, "LabelsContradicted", "WrongLabelsLearnt"} - _COUNTS
+_BLAMING = {*Cause, *NoticeCode, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"} - _COUNTS
 _HEADLINE = re.compile(r"^(?:Test|Validation) (?:AUC|[Dd]ice)\D*(\d\.\d+)", re.MULTILINE)
 _ROUNDING = 0.005
 
@@ -129,8 +129,10 @@ class Run:
             return self._out
         own = self._out.parent / f"model-of-{site}"
         if not own.exists():
-            fedward("models", "get", "study", "--from", self._out / "run/gateways" / site, "--out", own)
-        return own
+            fedward("models", "get", "study", "--from", self._out / "run/gateways" / site, "--out", own / "copy")
+            if self.study.is_built_in:
+                fedward("models", "export", own / "copy", "--out", own / "bundle")
+        return own if self.study.is_built_in else own / "copy"
 
     def _quality_faults(self):
         quality = self.quality()
@@ -195,6 +197,8 @@ class Run:
 
     def _blame_faults(self):
         for warning in self._warnings:
+            if (warning["code"], self.study.hospitals) == ("LabelValuesDiffer", "renumbered"):
+                continue  # which is so
             blames_labels = "correct the labels" in warning["remedy"]
             if blames_labels or warning["code"] in _BLAMING:
                 yield f"{warning['code']} blames the data: {warning['message']} {warning['remedy']}"

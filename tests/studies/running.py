@@ -76,9 +76,9 @@ class Runner:
         return folder
 
     def _earlier(self, study):
-        """Return the study that makes the initial model from other patients. A private head needs a private one."""
+        """Return the study that makes the initial model from other patients. Private tasks have their own networks."""
         plain = Study(study.task, seed=1)
-        return replace(plain, protection="private") if study.values >= {"head", "private"} else plain
+        return replace(plain, protection="private") if study.protection == "private" and study.is_built_in else plain
 
     def _train(self, study, folder):
         rounds = settings_of(study)["rounds.count"]
