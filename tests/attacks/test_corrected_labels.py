@@ -52,6 +52,9 @@ async def test_exact_scores_end_with_a_correction_until_it_is_undone(site, alter
     left = await evaluate(site, 0.87, altered, **change)
 
     assert (list(left.metrics), left.HasField("summaries")) == ([WITHHELD], False)
+    if altered == [VALIDATED]:
+        # The hub learns only that the validation cases have changed twice.
+        first.summaries.validation_revision = 2
     assert await evaluate(site, 0.31, test="test" in change) == first
 
 

@@ -35,7 +35,7 @@ def inviting(federation):
 
 def test_a_hospital_joins_with_only_the_printed_file_and_reconnects_after_a_restart(inviting):
     def typed(site, only=slice(0, 2)):
-        return type_commands(inviting, OPERATING, "Add a hospital (client)", only, {"north": site})
+        return type_commands(inviting, OPERATING, "Add a hospital", only, {"north": site})
 
     north = Invitation(inviting, "north", typed=typed)
     assert (north.values["site"], north.values["federation"]) == (north.site, FEDERATION)

@@ -124,7 +124,7 @@ def install(releases):
 
 def join(releases, address):
     federation, home = releases.federation, releases.home
-    releases.at_hub(OPERATING, "Add a hospital (client)", slice(0, 2))
+    releases.at_hub(OPERATING, "Add a hospital", slice(0, 2))
     values = {"policy": POLICY | {"approval": "manual"}, "crds": {"enabled": False}}
     (federation.folder / "data.yaml").write_text(yaml.safe_dump(values))
     releases.set_in_invitation(address=address)

@@ -110,9 +110,10 @@ def test_a_protection_without_noise_keeps_the_training(study):
     assert study.changed_by({"aggregation.secure": True}) <= of_masks
     # A fine-tuned classifier lists the statistics for the checks among the tensors that travel.
     of_checks = {"training.predictionChecks", "training.coarseProfile", "model.trainable"}
-    assert study.changed_by({"privacy.filters": [{"name": "normClip", "maxNorm": 10}]}) - of_checks == {
-        "privacy.filters"
-    }
+    # A filter can leave a head uncalibrated, so the validation patients choose its threshold.
+    of_threshold = {"data.positiveShares.diagnosis"}
+    changed = study.changed_by({"privacy.filters": [{"name": "normClip", "maxNorm": 10}]})
+    assert changed - of_checks - of_threshold == {"privacy.filters"}
 
 
 def test_a_secure_sum_counts_all_cases_of_a_large_site():

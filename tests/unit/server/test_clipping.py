@@ -10,12 +10,13 @@ from tests.unit.server.screened_rounds import sent
 
 from fedward_node.gateway.updates.filters import filter_update
 from fedward_protocol.encodings.updates import open_update, write_update
+from fedward_protocol.normalisation import norm_of
 from fedward_protocol.plan import NormClip, Privacy, Transport
 from fedward_protocol.privacy.required_filters import added_filter_warning
 from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_server.clipping import mark_clipped
 from fedward_server.events import Measure
-from fedward_server.screening import Conduct, norm_of
+from fedward_server.screening import Conduct
 from fedward_server.state import Part, Site
 from fedward_server.transitions import begin
 

@@ -95,7 +95,7 @@ def test_the_next_attempt_of_a_failed_job_continues_from_its_last_model():
     assert run.state.phase is Phase.FAILED
     run.perform("attempt", None)
     assert (run.state.phase, run.state.round, run.state.latest) == (Phase.TRAINING, 2, model(1))
-    train = pb.Train(round=2, model=model_ref(model(1)), evaluate=True)
+    train = pb.Train(round=2, model=model_ref(model(1)), evaluate=True, contributed_round=1)
     assert all(instruction_for(run.state, name).train == train for name in SITES)
 
 
