@@ -83,7 +83,7 @@ REFUSED = {
     ("lightning", "fedprox"): "remove it from the job, or write the loop yourself",
     ("bundle", "private"): "use model.network or model.script",
     ("bundle", "renumbered"): "Give each label the same value in the masks of all sites",
-    ("bundle", "compared"): "federation.cases()",
+    ("bundle", "compared"): "test it with evaluation.externalSites instead",
     ("private", "extended"): "train again with another --out",
 }
 """The values that Fedward refuses together, each with words of the remedy that its error must give."""
