@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 import numpy as np
 
 from fedward_protocol.plan import Model
+from fedward_protocol.plan.model import BATCH_NORMS as BATCH_NORMS
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, BlockSource, Layout, Values, blocks
@@ -19,9 +20,6 @@ from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, BlockSource, Layou
 _VARIANCE = ".running_var"
 STATISTICS = (".running_mean", _VARIANCE, LARGEST_COMPONENT_VOTES, *PROFILES)
 """The name endings of statistics. Secure aggregation derives its ranges from them, so all releases must agree."""
-
-BATCH_NORMS = "*.bn*"
-"""The pattern in `model.local` that asks for FedBN (Li et al., 2021)."""
 
 _FEDBN_KEY = "fedward.fedbn"
 _ROUNDING = 1e-3

@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from hack.kube.waiting import wait_until
 
 from fedward import forkserver
 from fedward_cli.local.processes import SERVICES, environment, forkserver_argv
@@ -152,6 +153,11 @@ def test_a_signal_ends_client_program_and_children_alike(tmp_path, serve, number
     assert server.poll() is None
 
 
+def catches(pid, number):
+    caught = Path(f"/proc/{pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+    return int(caught, 16) >> (number - 1) & 1
+
+
 def test_a_program_can_handle_the_signal_that_its_client_receives(tmp_path, serve):
     serve()
     polite = (
@@ -159,6 +165,8 @@ def test_a_program_can_handle_the_signal_that_its_client_receives(tmp_path, serv
     )
     client = start(tmp_path, polite)
     client.stdout.readline()
+    # On a busy machine, the program can start before its client has been scheduled again.
+    wait_until("the client handles SIGTERM", lambda: catches(client.pid, signal.SIGTERM))
 
     client.terminate()
 

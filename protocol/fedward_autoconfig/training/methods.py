@@ -7,8 +7,8 @@ import re
 from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.advice import Advice
-from fedward_protocol.normalisation import BATCH_NORMS
 from fedward_protocol.plan import Model
+from fedward_protocol.plan.model import BATCH_NORMS
 
 RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
 ROBUST_RULES = (*RULES_WITHOUT_A_MEAN, "NormClippedMean")

@@ -13,6 +13,9 @@ from fedward_protocol.plan.base import Frozen, is_unset
 from fedward_protocol.pretrained import WeightsName
 from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_in_task
 
+BATCH_NORMS = "*.bn*"
+"""The pattern in `model.local` that asks for FedBN (Li et al., 2021)."""
+
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """The pattern of a path in `script.include`. No part begins with a dot, so it cannot leave the program's folder."""
 
