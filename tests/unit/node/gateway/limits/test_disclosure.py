@@ -30,6 +30,7 @@ COVERED_AS_A_WHOLE = {
         "rounded",
         "lesion_definition",
         "presence",
+        "validation_revision",
     },
     # This never leaves; see tests/attacks/test_false_alarms.py.
     "GroupSize": {"patients", "beyond_regions", "smallest_difference", "unscored_cases", "unscored_patients"},
@@ -107,6 +108,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "rounded",
         "lesion_definition",
         "presence",
+        "validation_revision",
     }  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):
