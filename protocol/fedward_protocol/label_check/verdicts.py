@@ -158,8 +158,8 @@ def after_absence(verdict: LabelJudgement, checked: Evidence, plan: Plan, *, is_
 def not_reported(plan: Plan) -> LabelJudgement:
     """Return the hub's statement about a site that has reported no check of its labels by the end of a job."""
     why = (
-        f"It needs at least {FEWEST_PATIENTS} patients (for a classifier, {FEWEST_PATIENTS} validation patients in "
-        "each of two classes), and the site's policy must allow sharing the result."
+        f"It needs at least {FEWEST_PATIENTS} patients with a structure (for a classifier, {FEWEST_PATIENTS} "
+        "validation patients in each of two classes), and the site's policy must allow sharing the result."
     )
     remedy = "Ask the hospital to review labels.html, or its trainer's log if that page is missing."
     if is_private(plan):

@@ -30,10 +30,13 @@ Patient = Sequence[MaskAgreement]
 def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence:
     """Summarise how well a site's masks agree with the model's predictions, and name a fault that many of them share.
 
-    `patients` has the comparisons of each patient's cases, and `names` the names of the regions.
+    `patients` has the comparisons of each patient's cases, and `names` the names of the regions. The result is
+    empty if too few patients have a structure.
     """
     patients = [scored for cases in patients if (scored := [each for each in cases if len(each.present)])]
-    if not patients:
+    with_structure = [cases for cases in patients if any(each.drawn.any() for each in cases)]
+    if len(with_structure) < FEWEST_PATIENTS:
+        # Healthy patients have a Dice only with a false positive. It is always 0, and describes no mask.
         return Evidence()
     by_confidence = sorted(patients, key=lambda cases: -fmean(each.confidence[each.present].mean() for each in cases))
     agreements = [fmean(each.dice[each.present].mean() for each in cases) for cases in by_confidence]
@@ -47,7 +50,7 @@ def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence
         by_label={name: each for name, each in by_label.items() if each is not None},
         sizes={region: each for region, each in sizes.items() if each is not None},
     )
-    return _with_cause(evidence, [cases for cases in patients if any(each.drawn.any() for each in cases)], names)
+    return _with_cause(evidence, with_structure, names)
 
 
 def _dice(patients: Sequence[Patient], region: int) -> Estimate | None:

@@ -135,3 +135,14 @@ def test_a_body_with_much_air_around_it_is_compared_in_its_right_place(tmp_path)
     doubts, _ = check_masks(threshold, plan, load_cases([folder], plan, 1).listed)
 
     assert [each.value for each in doubts] == [0, 0, 0]
+
+
+@pytest.mark.parametrize(("ill", "is_judged"), [(0, False), (3, False), (4, True)])
+def test_false_positives_in_healthy_patients_are_not_enough_to_judge_a_sites_masks(ill, is_judged):
+    truth = anatomy(0)
+    found = [compared(truth, truth)]
+    marked = [compared(0 * truth, truth)]
+
+    evidence = site_evidence([found] * ill + [marked] * (8 - ill), NAMES)
+
+    assert (evidence.agreement is not None, bool(evidence.by_label)) == (is_judged, is_judged)
