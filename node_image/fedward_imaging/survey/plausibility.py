@@ -132,7 +132,10 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
         for index, name in enumerate(folder.label_values)
         if name in expected and not any(case.measurement.voxels[index] for case in cases)
     ]
-    is_healthy_cohort = folder.missing_is_empty and not any(case.measurement.voxels.any() for case in cases)
+    empty = [case for case in cases if not case.measurement.voxels.any()]
+    # In a pool, each case follows the declarations of its own site.
+    may_be_healthy = {case.name for case in folder.cases if folder.home_of(case).missing_is_empty}
+    is_healthy_cohort = len(empty) == len(cases) and all(case.name in may_be_healthy for case in cases)
     if absent and not is_healthy_cohort:
         message = f"no case has these declared labels: {listed(absent)}"
         remedy = (
@@ -140,9 +143,11 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
             "Otherwise the model learns to miss them."
         )
         yield Notice(NoticeCode.LABEL_NEVER_DRAWN, len(cases), message, remedy, ())
-    empty = [case for case in cases if not case.measurement.voxels.any()]
+    is_volume = len(cases[0].measurement.spacing) == 3
+    skipping = {case.name for case in folder.cases if case.skips_slices and is_volume}
+    empty = [case for case in empty if case.name in skipping or case.name not in may_be_healthy]
     remedy = "Keep the cases that have nothing to segment, and remove those that have not been annotated yet."
-    if folder.skips_slices and len(cases[0].measurement.spacing) == 3:
+    if skipping:
         # A scan without a mask file is declared to show nothing, so all of its slices are learnt and scored.
         blank = {case.name for case in folder.cases if case.is_blank}
         healthy = [case for case in empty if case.name in blank]
@@ -153,8 +158,6 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
             'Because of "emptySlices": "undrawn", empty masks are not used for training or evaluation. Annotate '
             "or remove them."
         )
-    elif folder.missing_is_empty:
-        empty = []  # the dataset declares that it has healthy patients
     yield from _about(empty, NoticeCode.LABEL_MAP_EMPTY, "the label map contains only background", remedy)
     if folder.skips_slices and not any(case.measurement.has_gaps for case in cases):
         message = 'dataset.json has "emptySlices": "undrawn", but no mask has an empty slice between two annotated ones'

@@ -37,6 +37,7 @@ NAMES = [f"Meier{number}_{visit}" for number in range(6) for visit in "ab"]
 REGIONS = {"liver": ("liver",), "tumour": ("tumour",)}
 SEGMENTATION = {"modalities": ("CT", "PET"), "regions": REGIONS, "patientPattern": r"(Meier\d)"}
 CLASSIFICATION = {"modalities": ("image",), "targets": [{"name": "label", "classes": ["benign", "malignant"]}]}
+HEALTHY = {"missingMasks": "empty"}
 
 
 def plan_with(data, *, is_external=False):
@@ -259,3 +260,24 @@ def test_a_hospital_does_not_follow_a_pool_to_other_folders(tmp_path, monkeypatc
     assert code == EXIT_REFUSED
     assert POOL_FILE in (tmp_path / "message").read_text()
     assert (bool(inspection.obstacle), inspection.cases) == (True, 0)
+
+
+@pytest.mark.parametrize("of_north", [{}, {"emptySlices": "undrawn"}])
+def test_a_pool_warns_of_empty_masks_only_at_sites_that_declare_no_healthy_patients(tmp_path, of_north):
+    sites = {name: nnunet(tmp_path / name, **more) for name, more in (("north", of_north), ("south", HEALTHY))}
+    for root in sites.values():
+        save(root / "labelsTr/case0.nii.gz", boxes())
+    write_pool(tmp_path / "pool", sites, Selection(), SPLITS)
+
+    notices = survey(tmp_path / "pool").notices
+
+    assert [each.cases for each in notices if each.code == "LabelMapEmpty"] == [("north/case0",)]
+
+
+def test_a_pool_of_declared_healthy_patients_lacks_no_label(tmp_path):
+    root = nnunet(tmp_path / "north", **HEALTHY)
+    for mask in (root / "labelsTr").iterdir():
+        save(mask, boxes())
+    write_pool(tmp_path / "pool", {"north": root}, Selection(), SPLITS)
+
+    assert not {"LabelMapEmpty", "LabelNeverDrawn"} & {each.code for each in survey(tmp_path / "pool").notices}
