@@ -175,6 +175,11 @@ def _with_test_patients(job: JobFile, say: Callable[[str], None]) -> JobFile:
     spec = job.job.spec
     if spec.data.test_share or spec.evaluation.external_sites:
         return job
+    if spec.model.bundle:
+        raise InputError(
+            "a comparison needs test patients, but a bundle splits its cases itself and holds none out; "
+            "test it with evaluation.externalSites instead (--external-site NAME=DIR)"
+        )
     say(f"holding out {TEST_FRACTION:.0%} of the patients at each site without its own test set (--test-fraction)")
     return changed_job(job, [Override("data.testFraction", TEST_FRACTION, "the default --test-fraction")], {})
 

@@ -244,6 +244,9 @@ class PairedScores:
                 yield from self._scores_on(keys, split, site)
 
     def _scores_on(self, keys: Sequence[CaseKey], split: Split, site: str) -> Iterator[ComparedScore]:
+        if self._is_auc and not site and _has_one_class(self._common[key] for key in keys):
+            self.warnings.append(self._explain_missing_auc(split))
+            return
         main = self._rows(self.metric, keys, split, site)
         other = ACCURACY if self._is_auc else FALSE_ALARMS
         secondary = self._rows(other, keys, split, site) if other != self.metric else {}  # a program may use that name
@@ -257,6 +260,18 @@ class PairedScores:
                 self.warnings.append(
                     f"{variant} has no finite {self.metric} on the {split_term(split, self.runs[0].result)} cases."
                 )
+
+    def _explain_missing_auc(self, split: Split) -> str:
+        term = split_term(split, self.runs[0].result)
+        cause = f"There is no AUC, because all {term} cases that the runs share have the same class."
+        if any(site.may_withhold for run in self.trainings for site in run.result.sites):
+            return (
+                f"{cause} A site with minCases scores a class only if enough of its held-out patients have it. "
+                "Add patients of the rare class, or score all patients of a site that has enough (--external-site)."
+            )
+        if split == "external":
+            return f"{cause} Add an external site that has the missing class."
+        return f"{cause} Hold out more patients (--test-fraction), or add patients of the missing class."
 
     def _rows(self, metric: str, keys: Sequence[CaseKey], split: Split, site: str) -> dict[str, ComparedScore]:
         """Return one metric on some cases, for each variant that has it."""
@@ -331,6 +346,15 @@ def pooled_auc_of(cases: Iterable[ScoredCase]) -> float | None:
     """Return a classifier's AUC on some cases, averaged over the classes; None if no class has one."""
     measured = measure_auc([[((Path(case.site), case.patient), case) for case in cases]])
     return measured.estimate.value if measured else None
+
+
+def _has_one_class(cases: Iterable[ScoredCase]) -> bool:
+    """Return whether no class has both positive and negative cases, which an AUC needs."""
+    answers: dict[str, set[bool]] = defaultdict(set)
+    for case in cases:
+        for name, prediction in case.predictions.items():
+            answers[name].add(prediction.is_positive)
+    return bool(answers) and all(len(each) == 1 for each in answers.values())
 
 
 def _limits(metric: str, result: Result) -> tuple[float, float]:

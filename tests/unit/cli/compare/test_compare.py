@@ -202,3 +202,13 @@ def test_options_add_to_the_variants_of_a_file():
     assert (small.kind, small.site, small.overrides[0].value) == ("alone", 0.67, 2)
     assert (shared.kind, len(shared.overrides)) == ("federated", 2)
     assert [each.value for each in prox.overrides] == [0.1, ["*.bn*"]]
+
+
+def test_a_bundle_without_an_external_site_is_refused_for_no_setting_that_the_user_lacks(sites, tmp_path):
+    (tmp_path / "bundle/configs").mkdir(parents=True)
+    (tmp_path / "bundle/configs/train.json").write_text("{}")
+
+    printed = fedward("compare", tmp_path / "bundle", "--site", sites, "--out", tmp_path / "out", code=2)
+
+    assert "--external-site" in printed
+    assert "fraction" not in printed.lower()

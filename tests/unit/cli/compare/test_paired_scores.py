@@ -246,7 +246,7 @@ def test_a_region_that_a_site_does_not_draw_has_no_false_alarms(tmp_path):
     assert (row.value, row.secondary) == (0.5, None)
 
 
-def classifiers(folder, counts, threshold=None):
+def classifiers(folder, counts, threshold=None, **fields):
     target = {"name": "kind", "classes": ["round", "oval", "square"][: len(counts)]}
     plan = plan_of(["north"], [target], data={"dataset": "scans", "targets": [target]})
     keys = [each.key for each in scored_classes(plan.data.targets)]
@@ -257,7 +257,7 @@ def classifiers(folder, counts, threshold=None):
         probabilities = probabilities[:, 1] if threshold else probabilities
         names = list(map(str, range(len(labels))))
         scores = fedward.classification(probabilities, labels, cases=names, patients=names, classes=keys)
-        compared.append(trained(folder, variant, scores.single, plan, metric="auc", classification=rule))
+        compared.append(trained(folder, variant, scores.single, plan, metric="auc", classification=rule, **fields))
         drawn.append((labels, probabilities))
     return PairedScores(compared, "first"), drawn
 
@@ -337,3 +337,14 @@ def test_patients_are_not_paired_with_scans_of_the_same_names(tmp_path):
 
     assert [each.variant for each in paired.scores] == ["patients"]
     assert "data.classLevel" in paired.warnings[0]
+
+
+@pytest.mark.parametrize("traits", [(), ("MayWithholdScores",)])
+def test_a_test_with_one_class_is_named_as_the_cause_of_a_missing_auc(tmp_path, traits):
+    paired, _ = classifiers(tmp_path, (9, 0), 0.2, sites=(SiteResult(name="north", traits=traits),))
+
+    (warning,) = paired.warnings
+
+    assert "same class" in warning
+    assert ("minCases" in warning) == bool(traits)
+    assert not paired.is_complete
