@@ -75,6 +75,7 @@ def get(
 
     Exits with 1 if the hospital's local layers are missing. The other files are still written.
     """
+    from fedward_cli.folders.permissions import output_folder
     from fedward_cli.folders.site_copy import is_stripped_copy, read_plan, write_folder
     from fedward_cli.models.listing import choose_model
     from fedward_cli.models.stores import open_store
@@ -83,7 +84,8 @@ def get(
     from fedward_protocol.kept_models import LABELS, LOCAL
 
     store = open_store(namespace, folder)
-    receipt = write_folder(store, choose_model(store.listing().models, name), out, weights)
+    with output_folder(out, [store.source]):
+        receipt = write_folder(store, choose_model(store.listing().models, name), out, weights)
     write_page(out / LABELS, read_plan(out), receipt.site, out)
     typer.echo(printable("\n".join(describe(receipt, out))))
     if weights and is_stripped_copy(weights, receipt):

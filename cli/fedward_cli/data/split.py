@@ -17,7 +17,7 @@ from fedward_cli.data.options import Progress, data_section, no_progress, wanted
 from fedward_cli.data.staging import check_empty, remove_remnants, staged
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import output_folder
+from fedward_cli.folders.permissions import output_folder, with_closed_parts
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.cases import TEST as TEST
 from fedward_imaging.datasets.cases import Case, Folder, Notice
@@ -160,7 +160,11 @@ def split_dataset(
         advance()
         progress("copying", len(cases))
 
-    with output_folder(out, [source]), staged(out) as staging, phase("copying the cases", len(cases)) as advance:
+    with (
+        output_folder(out, with_closed_parts([source])),
+        staged(out) as staging,
+        phase("copying the cases", len(cases)) as advance,
+    ):
         for name, group in groups.items():
             written = group if knows_patients else [replace(case, patient=None) for case in group]
             if classes:

@@ -11,7 +11,7 @@ from pathlib import Path
 from fedward_cli.data.copies import changed_sources, check_copies
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import with_pooled_folders
-from fedward_cli.folders.permissions import restrict
+from fedward_cli.folders.permissions import restrict, with_closed_parts
 from fedward_cli.folders.run import Folder, is_in_use, runs_within
 from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.folders.trained_model import data_folders_of
@@ -51,7 +51,7 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
     is_first = not RUNS.exists()
     path = _claim(name, max(existing, default=0) + 1)
     with suppress(InputError):  # the run reports a folder that is missing
-        restrict([path], job.data_folders().values())
+        restrict([RUNS, path] if is_first else [path], with_closed_parts(job.data_folders().values()))
     if same_job and may_have_read_other_files(same_job[0]):
         say(f"starting a new run in {path}, because {_in_users_folder(same_job[0])}")
     elif same_job:

@@ -10,6 +10,7 @@ from typing import IO
 from fedward_cli.cluster.gateway import find_gateway
 from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, kubectl, piped, within
 from fedward_cli.errors import InputError
+from fedward_cli.folders.permissions import HOSPITAL_SYSTEM, Source
 from fedward_protocol.kept_models import RECEIPT, Listing, Receipt, list_models
 
 _PROGRAM = ("python3", "-m", "fedward_node.gateway.models", "/state/models")
@@ -21,6 +22,10 @@ class FolderStore:
     """The folder `models` of a gateway's state."""
 
     root: Path
+
+    @property
+    def source(self) -> Source:
+        return self.root
 
     def listing(self) -> Listing:
         return list_models(self.root)
@@ -39,6 +44,10 @@ class GatewayStore:
 
     pod: str
     namespace: str | None
+
+    @property
+    def source(self) -> Source:
+        return HOSPITAL_SYSTEM
 
     def listing(self) -> Listing:
         try:

@@ -2,10 +2,12 @@
 
 import http.client
 import json
+import os
 import re
 import shutil
 import socket
 import ssl
+import stat
 import subprocess
 import threading
 from contextlib import ExitStack, closing
@@ -129,8 +131,21 @@ def test_the_listed_studies_are_imported_and_an_unknown_one_is_reported(orthanc,
     (tmp_path / "studies").write_text((orthanc.folder / "studies").read_text() + "1.2.3.4")
     text = run("--studies", tmp_path / "studies", source=f"http://127.0.0.1:{orthanc.port}/dicom-web/", code=1)
     assert "no such study" in text
+    assert out.stat().st_mode & 0o777 == 0o700
+    assert f"chgrp 65532 {out} " in text
     run("--studies", orthanc.folder / "studies", source=f"http://127.0.0.1:{orthanc.port}/dicom-web/")
     assert_labels(out, EXPECTED)
+
+
+def test_the_printed_command_is_all_that_a_trainers_group_needs(pacs, out):
+    before = os.umask(0o022)
+    try:
+        text = pacs.pull()
+    finally:
+        os.umask(before)
+
+    assert f"chmod g+rx {out}" in text
+    assert [path for path in out.rglob("*") if not path.stat().st_mode & stat.S_IRGRP] == []
 
 
 def test_short_pages_and_passing_faults_lose_nothing(pacs, orthanc, out):

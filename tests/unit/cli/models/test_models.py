@@ -51,6 +51,7 @@ def test_a_model_comes_out_of_the_gateways_pod_without_any_code(tmp_path, comman
     answer("pods", {"items": [{"metadata": {"name": "gateway"}, "status": {"phase": "Running"}}]})
     command("models", "get", "liver", "-n", "fedward", "--out", tmp_path / "out")
     assert {path.name for path in (tmp_path / "out").iterdir()} == {"receipt.json", "plan.json", "model.safetensors"}
+    assert (tmp_path / "out").stat().st_mode & 0o777 == 0o700
     model = open_model(tmp_path / "out")
     assert (model.plan, model.weights.read_bytes()) == (liver_plan(), WEIGHTS)
     answer("pods", {"items": []})
