@@ -63,4 +63,4 @@ def accuracy(source: Path, out: Path, method: Method, seed: int) -> float:
 def accuracy_of_patients(result: Result) -> float:
     """Return the accuracy over all sites' patients. `result.metrics` would count each site the same instead."""
     by_site = [site.metrics["accuracy"] for site in result.sites]
-    return sum(each.sum for each in by_site) / sum(each.count for each in by_site)
+    return sum(mean.sum for mean in by_site) / sum(mean.count for mean in by_site)

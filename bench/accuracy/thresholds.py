@@ -88,7 +88,7 @@ def linear_head(sites: Sequence[Path], folder: Path) -> Iterator[Row]:
         taking_part.append([fitted(known, test, plan, draw, folder / f"fold-{fold}") for fold, (known, test) in parts])
     yield from compare("all countries", taking_part)
     for site in sites:
-        yield from compare(f"{site.name}, taking part", [[each.at(site.name) for each in draw] for draw in taking_part])
+        yield from compare(f"{site.name}, taking part", [[fold.at(site.name) for fold in draw] for draw in taking_part])
         plan = planned(ULTRASOUND, [other for other in sites if other != site], "")
         is_left_out = cases.sites == site.name
         known, test = cases[~is_left_out], cases[is_left_out]

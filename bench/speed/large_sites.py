@@ -116,7 +116,7 @@ def _train(site: Path, state: Path) -> dict[str, float]:
     base = _peak_bytes()
     with mock.patch.object(near_duplicates, "find_near_copies", wraps=find_near_copies) as search:
         split = load_features(job, plan, 1, lambda _: random.standard_normal(features, np.float32), store)
-    fit = exact_fit.ExactFit(FeatureRows([each.kept for each in split.training]), classes_in(split.training), [1])
+    fit = exact_fit.ExactFit(FeatureRows([placed.kept for placed in split.training]), classes_in(split.training), [1])
     tensors = exact_fit.first_tensors(features, 1)
     fit.take_round(tensors, 1, 1.0)
     start = time.process_time()

@@ -153,7 +153,7 @@ def _rearrange_classes(rearranged: Rearranged, own: Arrays, found: Arrays, plan:
     rows = _rows_by_target(own, logit_counts(plan.data))
 
     targets = plan.data.targets or ()
-    positions = match_names([each.name for each in targets], [each.name for each in earlier], class_name)
+    positions = match_names([target.name for target in targets], [target.name for target in earlier], class_name)
     new = []
     for number, (target, position) in enumerate(zip(targets, positions, strict=True)):
         known = () if position is None else earlier[position].classes or ()

@@ -103,7 +103,7 @@ def _by_label_value(plan: Plan) -> str:
     """Return an example of `training.initialOutputs` in the order that most other software uses, if that is known."""
     if not plan.data.label_values or BACKGROUND not in plan.output_names:
         return ""
-    regions = [each.region for each in sorted(plan.data.label_values, key=lambda each: each.value)]
+    regions = [label.region for label in sorted(plan.data.label_values, key=lambda label: label.value)]
     return f", such as {_as_list([BACKGROUND, *regions])} if they follow the label values"
 
 
@@ -129,7 +129,7 @@ def _lost_classes(plan: Plan) -> Iterator[str]:
     """Yield a warning for each target of `model.initial` that the job drops, or of which it drops classes."""
     earlier = plan.training.initial_targets or ()
     targets = plan.data.targets or ()
-    positions = match_names([each.name for each in earlier], [each.name for each in targets], class_name)
+    positions = match_names([target.name for target in earlier], [target.name for target in targets], class_name)
     for target, position in zip(earlier, positions, strict=True):
         kept = () if position is None else targets[position].classes or ()
         if lost := _unmatched(target.classes or (), kept, class_name):

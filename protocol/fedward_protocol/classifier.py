@@ -215,12 +215,12 @@ def given_thresholds(data: Data) -> dict[str, float]:
     """
     targets = data.targets or ()
     given = {}
-    for each in scored_classes(targets):
-        target = targets[each.target]
+    for scored in scored_classes(targets):
+        target = targets[scored.target]
         if target.threshold is not None:
-            given[each.key] = target.threshold
+            given[scored.key] = target.threshold
         elif share := threshold_from_share(data, target):
-            given[each.key] = share
+            given[scored.key] = share
     return given
 
 
@@ -373,7 +373,7 @@ def _faults_of_shares(data: Data) -> Iterator[str]:
     for name in data.positive_shares or ():
         target = targets.get(class_name(name))
         if target is None:
-            yield f"{name} is no target; use one of {', '.join(each.name for each in targets.values())}"
+            yield f"{name} is no target; use one of {', '.join(target.name for target in targets.values())}"
         elif len(target.classes or ()) > 2:
             yield f"{name} has more than two classes, so it takes no threshold; use data.decisionWeights"
 

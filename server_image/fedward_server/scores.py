@@ -51,7 +51,7 @@ def has_score(report: Evaluated, metric: str = "") -> bool:
 def scores_only_healthy(reports: Sequence[Evaluated], metric: str) -> bool:
     """Return whether a segmentation's metric comes only from sites at which no validation case has a region."""
     scored = _summaries([report for report in reports if has_score(report, metric)])
-    return bool(scored) and all(is_healthy(each.presence) for each in scored)
+    return bool(scored) and all(is_healthy(scores.presence) for scores in scored)
 
 
 def thresholds(reports: Sequence[Evaluated]) -> dict[str, float]:

@@ -112,10 +112,10 @@ class DataFiles:
 
     def _newer(self, since: float) -> str:
         datasets = [self, *self.sites.values()]
-        files = [path for each in datasets for path in each._files]
+        files = [path for dataset in datasets for path in dataset._files]
         if count := _count_newer(files, since):
             return f"{plural(count, 'file')} {'has' if count == 1 else 'have'} been written"
-        roots = [each._root for each in datasets]
+        roots = [dataset._root for dataset in datasets]
         parents = {parent for path in files for parent in path.parents}
         folders = {*roots, *(parent for parent in parents if any(map(parent.is_relative_to, roots)))}
         return "files have been moved or removed" if _count_newer(folders, since) else ""

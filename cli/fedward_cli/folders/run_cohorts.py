@@ -32,6 +32,6 @@ def members_by_name(run: Folder, cases: Iterable[tuple[str, str]]) -> dict[tuple
 
 def contents_of(run: Folder, sites: Iterable[str]) -> set[str]:
     """Return a digest of each case that a run has read at these sites. Other runs have the same for the same case."""
-    members = [each for site in sites for each in cohort_of(run, site).members if each.last_content]
+    members = [member for site in sites for member in cohort_of(run, site).members if member.last_content]
     key = key_file(run).read_bytes() if members else b""
-    return {sealed(key, each.case, each.last_content) for each in members}
+    return {sealed(key, member.case, member.last_content) for member in members}

@@ -174,7 +174,7 @@ class SiteData:
 def _scaled(target: TargetStatistics, factor: float) -> TargetStatistics:
     """Multiply the count of each class by `factor`. A withheld count stays unknown."""
     classes = []
-    for each in target.classes:
-        cases = None if each.cases is None else round(each.cases * factor)
-        classes.append(each.model_copy(update={"cases": cases}))
+    for counted in target.classes:
+        cases = None if counted.cases is None else round(counted.cases * factor)
+        classes.append(counted.model_copy(update={"cases": cases}))
     return target.model_copy(update={"classes": tuple(classes)})

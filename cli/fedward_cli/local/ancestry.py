@@ -88,7 +88,7 @@ def with_forgotten_sites(job: JobFile) -> JobFile:
 
     external = job.job.spec.evaluation.external_sites or ()
     own = [folder for site, folder in job.data_folders().items() if site not in external]
-    folders = {each for folder in own for each in with_pooled_folders(folder)}
+    folders = {part for folder in own for part in with_pooled_folders(folder)}
     forgotten = []
     for site in fitted:
         pooled = with_pooled_folders(site.data) - {site.data}

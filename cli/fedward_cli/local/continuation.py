@@ -203,7 +203,7 @@ def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
     notes = list(cohort_notes(folder, plan))
     yield from notes
     for site in plan.sites:
-        if _mark_of_change(folder, site).exists() and not any(each.site == site for each in notes):
+        if _mark_of_change(folder, site).exists() and not any(note.site == site for note in notes):
             yield Problem(reason=DATA_CHANGED, detail="files have changed since the run was planned", site=site)
     optimizer = plan.training.optimizer
     earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]

@@ -28,7 +28,7 @@ def choose_model(receipts: Sequence[Receipt], name: str) -> Receipt:
     # IDs first: a job can have any name.
     found = [each for each in receipts if name in (each.plan_digest[:_ID_LENGTH], each.plan_digest)]
     found = found or [each for each in receipts if name in (each.job.name, _job(each))]
-    if len({each.job.uid for each in found}) == 1:
+    if len({receipt.job.uid for receipt in found}) == 1:
         # A local run that was continued with more rounds has a model for each length.
         return max(found, key=lambda each: (each.model.round, each.received_at))
     if len(found) > 1:

@@ -151,7 +151,7 @@ def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
 def validated_only_healthy(plan: Plan, history: History) -> Iterator[str]:
     """Yield a sentence if all of a segmentation's validation scores came from sites without any finding."""
     metric = plan.evaluation.metric
-    scored = [each for each in history.records if metric in each.metrics and each.metrics[metric].count]
+    scored = [record for record in history.records if metric in record.metrics and record.metrics[metric].count]
     for record in scored:
         summaries = history.summaries(record.evaluated_round or 0).get(record.site, Summaries())
         if not is_healthy(summaries.presence):

@@ -93,7 +93,7 @@ def predict(model: TrainedModel, options: Options) -> bool:
     for assumption in predictor.assumptions:
         log.note(assumption)
     if patients is not None:
-        classified = sum(bool(each.classes) for each in log.patients)
+        classified = sum(bool(patient.classes) for patient in log.patients)
         log.say(f"classified {classified} of {len(log.patients)} patients, for research only: {patient_table}")
     log.say(f"classified {log.written} of {len(cases)} scans, for research only: {table}")
     log.show_doubts(predictor.gaps)
@@ -232,7 +232,7 @@ def _columns(targets: Sequence[Target]) -> Iterator[str]:
 
 
 def _cells(classes: Mapping[str, results.PredictedClass], columns: Sequence[str]) -> Sequence[object]:
-    cells = [cell for each in classes.values() for cell in (each.name, *each.probabilities.values())]
+    cells = [cell for predicted in classes.values() for cell in (predicted.name, *predicted.probabilities.values())]
     return cells or [""] * len(columns)
 
 

@@ -88,7 +88,7 @@ def confusions(scores: Iterable[Score]) -> dict[Key, Confusion]:
 
 def accuracy_of(matrices: Iterable[Confusion]) -> Estimate:
     """Return the share of correct predictions, given the matrix of every class of one target."""
-    found, missed = zip(*(_right_and_wrong(each.sensitivity) for each in matrices), strict=True)
+    found, missed = zip(*(_right_and_wrong(matrix.sensitivity) for matrix in matrices), strict=True)
     return _share(list(found), list(missed))
 
 

@@ -32,7 +32,7 @@ def with_derived(scores: Sequence[Score], classification: Classification | None)
     if is_binary and matrices:
         scores = [each for each in scores if each.metric != ACCURACY or each.statistic == "gain"]
     elif classification is not None and len(classification.targets) == 1:
-        scores = [_accuracy_by_cases(each, matrices) if each.metric == ACCURACY else each for each in scores]
+        scores = [_accuracy_by_cases(score, matrices) if score.metric == ACCURACY else score for score in scores]
     reported = {each.metric for each in scores}
     added = [each for matrix in matrices.values() for each in matrix.figures() if is_binary or each.metric != ACCURACY]
     added += _within_sites(scores, matrices)
@@ -46,7 +46,7 @@ def _accuracy_by_cases(accuracy: Score, matrices: Mapping[Key, Confusion]) -> Sc
     of_classes = [
         each for (split, site, _), each in matrices.items() if (split, site) == (accuracy.split, accuracy.site)
     ]
-    if not accuracy.averages_within_patients or sum(each.positives for each in of_classes) != accuracy.cases:
+    if not accuracy.averages_within_patients or sum(matrix.positives for matrix in of_classes) != accuracy.cases:
         return accuracy
     return accuracy.model_copy(update={"statistic": "pooled", "patients": None, **asdict(accuracy_of(of_classes))})
 

@@ -37,7 +37,8 @@ def confusion_matrices(split: SplitScores, result: Result) -> list[Matrix]:
         rows = [[positive, found, missed], [negative, mistaken, cleared]]
         return [Matrix(Table([*header, f"predicted {negative}"], rows))]
     return [
-        Matrix(_table(each, result.case_noun), (*_gaps(each), *_kappa(each))) for each in matrices_of(split, result)
+        Matrix(_table(matrix, result.case_noun), (*_gaps(matrix), *_kappa(matrix)))
+        for matrix in matrices_of(split, result)
     ]
 
 

@@ -59,7 +59,7 @@ class JoinedFolds:
         for board in self._board:
             metric = board.main[0]
             rows += [
-                (board.name(each.metric), each) for each in board.overall if board.is_apart(each.metric) == is_apart
+                (board.name(score.metric), score) for score in board.overall if board.is_apart(score.metric) == is_apart
             ]
             if board.is_apart(metric) != is_apart:
                 continue

@@ -74,7 +74,7 @@ class SplitScores:
         """Return whether no case of a site, or of all sites, has a segmentation's region, or any of its regions."""
         if self.get(site, FALSE_ALARMS, label) is None:
             return False
-        if any(self.get(each, DICE_PRESENT, label) for each in ([site] if site else self.sites)):
+        if any(self.get(name, DICE_PRESENT, label) for name in ([site] if site else self.sites)):
             return False
         dice = self.get(site, "dice", label)
         return dice is None or dice.value == 0

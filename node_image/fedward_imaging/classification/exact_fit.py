@@ -128,7 +128,7 @@ class ExactFit:
     def _moment(self, power: int) -> Floats:
         """Return the mean of a power of each feature, over the site's cases."""
         powers = (head.equal_length(self._features[rows]) ** power for rows in self._blocks())
-        return np.asarray(sum(each.sum(axis=0, dtype=np.float64) for each in powers) / len(self._features))
+        return np.asarray(sum(block.sum(axis=0, dtype=np.float64) for block in powers) / len(self._features))
 
     def _blocks(self) -> Iterator[slice]:
         """Yield slices that divide the cases into blocks, so that memory use does not grow with their number."""

@@ -112,7 +112,9 @@ class Predictor:
             threshold = self._thresholds.get(target)
             position = classifier.predicted_class(probabilities[target], threshold, self._weights.get(target))
             predicted.append(classes[position])
-        return Prediction(predicted, [each.tolist() for each in probabilities], [], logits=tuple(logits.tolist()))
+        return Prediction(
+            predicted, [of_target.tolist() for of_target in probabilities], [], logits=tuple(logits.tolist())
+        )
 
     def explain(self, scan: Scan | Images, target: int, position: int) -> HeatMap:
         """Return where a scan shows evidence for the class at `position` of the job's target number `target`."""

@@ -71,7 +71,7 @@ def _score_patients(logits: Floats, classes: Classes, patients: Sequence[str], p
 def _score(logits: Floats, classes: Classes, names: list[str], patients: list[str], plan: Plan) -> fedward.Scores:
     counts = logit_counts(plan.data)
     is_known = classes != UNKNOWN
-    probabilities = [np.exp(each) for each in log_probabilities(logits, counts)]
+    probabilities = [np.exp(logarithms) for logarithms in log_probabilities(logits, counts)]
     weights = weights_by_target(plan.data)
     predicted = np.empty_like(classes)
     for target, cases in enumerate(probabilities):

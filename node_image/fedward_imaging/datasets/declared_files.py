@@ -196,7 +196,7 @@ def _has_own_key(document: Any, keys: Set[str]) -> bool:
         return True
     # Other programs count or list their patients under this key.
     patients = _patients_in(document)
-    return isinstance(patients, dict) and any(isinstance(each, str | int) for each in patients.values())
+    return isinstance(patients, dict) and any(isinstance(patient, str | int) for patient in patients.values())
 
 
 def _plain_key(key: str) -> str:

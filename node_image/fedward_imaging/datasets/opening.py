@@ -111,7 +111,7 @@ def notices_for_program(dataset: Dataset) -> list[Notice]:
     notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
     if not dataset.selection.data.is_unlabelled:
         return notices
-    left_out = [each.case.name for each in dataset.declared() if each.exclusion is Exclusion.NO_PATIENT]
+    left_out = [declared.case.name for declared in dataset.declared() if declared.exclusion is Exclusion.NO_PATIENT]
     return with_left_out_notice(notices, left_out)
 
 

@@ -58,16 +58,16 @@ def check_patients_are_declared(checked: CheckedDataset[Any]) -> None:
 def patients_with_two_classes(cases: Sequence[PlacedCase[Any]]) -> dict[str, str]:
     """Return the patients whose scans have different classes, each with a target in which they differ."""
     classes = defaultdict(set)
-    for each in cases:
-        for target, name in each.case.classes.items():
-            classes[each.patient, target].add(name)
+    for placed in cases:
+        for target, name in placed.case.classes.items():
+            classes[placed.patient, target].add(name)
     return {patient: target for (patient, target), names in classes.items() if len(names) > 1}
 
 
 def suits_patient_level(checked: CheckedDataset[Any]) -> bool:
     """Return whether a dataset's patients have several scans each, which all have the same classes."""
-    classified = [each for each in checked.used if each.case.classes]
-    patients = {each.patient for each in classified}
+    classified = [placed for placed in checked.used if placed.case.classes]
+    patients = {placed.patient for placed in classified}
     if not patients or len(classified) < _MIN_SCANS * len(patients):
         return False
     return not (patients_with_two_classes(classified) or _without_patient(checked))
@@ -76,12 +76,12 @@ def suits_patient_level(checked: CheckedDataset[Any]) -> bool:
 def _without_patient(checked: CheckedDataset[Any]) -> list[str]:
     dataset = checked.dataset
     data = dataset.selection.data
-    return [each.case.name for each in checked.used if not has_declared_patient(each.case, dataset.folder, data)]
+    return [placed.case.name for placed in checked.used if not has_declared_patient(placed.case, dataset.folder, data)]
 
 
 def _two_classes(cases: Sequence[PlacedCase[Any]], patient: str, target: str) -> str:
     """Name two scans of a patient that differ in their class."""
-    own = [each.case for each in cases if each.patient == patient and target in each.case.classes]
+    own = [placed.case for placed in cases if placed.patient == patient and target in placed.case.classes]
     other = next(case for case in own if case.classes[target] != own[0].classes[target])
     text = f"{target} is {own[0].classes[target]} in {own[0].name}, and {other.classes[target]} in {other.name}"
     if own[0].patient != other.patient:

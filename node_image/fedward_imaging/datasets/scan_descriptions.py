@@ -46,7 +46,7 @@ class ScanDescriptions:
             RefusedError: a description is damaged, or the input has several that contradict each other.
         """
         lineage = [folder, *folder.parents]
-        root = next((each for each in reversed(lineage) if each in self._typed), folder)
+        root = next((ancestor for ancestor in reversed(lineage) if ancestor in self._typed), folder)
         yield from filter(None, map(self._read, lineage[: lineage.index(root) + 1]))
 
         if root in self._searched:

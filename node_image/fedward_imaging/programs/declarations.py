@@ -65,7 +65,9 @@ def read_declarations(root: Path, data: Data) -> Declarations:
         refusals |= dict.fromkeys(unread.cases, unread.error())
     for notice in notices_for_program(dataset):
         _log.warning("%s. %s", notice.message, notice.remedy_without_setting)
-    cases = [replace(_declared(each, data), refusal=refusals.get(each.case.name)) for each in dataset.declared()]
+    cases = [
+        replace(_declared(declared, data), refusal=refusals.get(declared.case.name)) for declared in dataset.declared()
+    ]
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
 

@@ -132,7 +132,7 @@ def _other_numbering(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
             labels[label_name(label.name)].add(label.value)
         for target in site.targets:
             # Programs usually number the classes that they find in alphabetical order.
-            for position, name in enumerate(sorted(each.name for each in target.classes)):
+            for position, name in enumerate(sorted(counted.name for counted in target.classes)):
                 classes[class_name(target.name), class_name(name)].add(position)
 
     by_name = "or read them with federation.cases()"

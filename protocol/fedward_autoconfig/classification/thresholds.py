@@ -73,7 +73,7 @@ def _known_cases(pool: CombinedStatistics, target: str, classes: list[str]) -> t
     uncounted = 0
     for site in pool.sites.values():
         found = site.target(target)
-        counts = {class_name(each.name): each.cases for each in found.classes} if found else {}
+        counts = {class_name(counted.name): counted.cases for counted in found.classes} if found else {}
         negative, positive = (counts.get(class_name(name)) for name in classes)
         negatives += negative or 0
         positives += positive or 0

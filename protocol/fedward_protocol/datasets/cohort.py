@@ -170,7 +170,8 @@ class Cohort:
     def without_other_names(self) -> Cohort:
         """Return the cohort as a program of a release up to 0.8 reports it: without other names and sealed contents."""
         members = (
-            Member(each.case, each.patient, each.part, each.image, each.label, each.has_left) for each in self.members
+            Member(member.case, member.patient, member.part, member.image, member.label, member.has_left)
+            for member in self.members
         )
         return replace(self, members=tuple(members))
 

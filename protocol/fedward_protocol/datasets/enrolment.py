@@ -477,7 +477,9 @@ class Enrolment:
             if member is not None and member.image and part != "unused":
                 content = self._sealed_content(case)
                 self._latest[member.case, member.image] = "" if content == member.content else content
-        return tuple(replace(each, latest=self._latest.get((each.case, each.image), each.latest)) for each in members)
+        return tuple(
+            replace(member, latest=self._latest.get((member.case, member.image), member.latest)) for member in members
+        )
 
     def _label_fingerprint(self, case: Candidate) -> str:
         """Return a keyed hash of a case's label and name, so that two cases of the same class get different hashes."""

@@ -95,7 +95,7 @@ class Coverage:
         if any(case.drawn for case in runs):
             return {}
         # A site has no column for a region that it does not draw.
-        regions = [each for each in self._regions if any(name_of("dice", each) in case.values for case in runs)]
+        regions = [region for region in self._regions if any(name_of("dice", region) in case.values for case in runs)]
         regions = [self._label] if self._label else regions or [ALL_REGIONS]
         # The built-in task compares the sizes of prediction and label wherever something is drawn.
         if self._has_sizes and math.isnan(_value(runs[0], TOO_LARGE)):

@@ -64,7 +64,7 @@ def _with_linked_digests(used: Sequence[UsedData]) -> list[UsedData]:
         chains = [chain for chain in chains if chain not in touching]
         chains.append(data.digests.union(*touching))
     return [
-        replace(data, digests=next((each for each in chains if each & data.digests), data.digests)) for data in used
+        replace(data, digests=next((chain for chain in chains if chain & data.digests), data.digests)) for data in used
     ]
 
 

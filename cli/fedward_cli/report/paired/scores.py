@@ -189,7 +189,7 @@ class PairedScores:
                 f"because these runs have not scored all of them: {lacking}. Their reports show the cause. "
                 "If the data have changed between the runs, compare again in another folder."
             )
-        changed = {key for key in everywhere if has_changed([each[key] for each in scored])}
+        changed = {key for key in everywhere if has_changed([cases[key] for cases in scored])}
         self.changed_cases = len(changed)
         if changed:
             self.warnings.append(
@@ -354,7 +354,7 @@ def _has_one_class(cases: Iterable[ScoredCase]) -> bool:
     for case in cases:
         for name, prediction in case.predictions.items():
             answers[name].add(prediction.is_positive)
-    return bool(answers) and all(len(each) == 1 for each in answers.values())
+    return bool(answers) and all(len(given) == 1 for given in answers.values())
 
 
 def _limits(metric: str, result: Result) -> tuple[float, float]:

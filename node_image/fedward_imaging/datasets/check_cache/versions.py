@@ -41,7 +41,7 @@ def file_version(image: Path) -> bytes | None:
         found = [each.stat() for each in files]
     except OSError:
         return None
-    await_next_tick(max(each.st_ctime_ns for each in found))
+    await_next_tick(max(status.st_ctime_ns for status in found))
     # A copy can set back the time of modification, but not that of the last change. Renaming a folder or redirecting a
     # link changes neither, but leads to another inode.
     return digest_of([(each.st_ino, each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in found])

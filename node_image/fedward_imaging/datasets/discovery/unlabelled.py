@@ -59,7 +59,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
         RefusedError: DATASET_EMPTY if an input is missing or has no image. MODALITY_MISSING if a dataset.json numbers
             several channels, of which the model has none.
     """
-    described = {each.folder: each for given in inputs for each in _with_scan_paths(given)}
+    described = {description.folder: description for given in inputs for description in _with_scan_paths(given)}
     files = _undescribed_files(inputs, described.keys())
     descriptions = ScanDescriptions(inputs, [*files, *(folder / DESCRIPTION for folder in described)])
     found = _scans(files, channels, descriptions)
@@ -304,7 +304,7 @@ def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | 
 
 
 def _numbering(folder: Path, channels: Sequence[str], root: Path | None) -> Mapping[int, str]:
-    further = [each for each in folder.parent.parents if root in each.parents]
+    further = [parent for parent in folder.parent.parents if root in parent.parents]
     for parent in (folder, folder.parent, *further):
         if not is_present(parent / DESCRIPTION):
             continue

@@ -53,7 +53,7 @@ def patients_of(names: Sequence[str], pattern: str | None) -> list[str]:
 def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
     """Return each case's patient, as the split uses it. With `checked`, cases with equal images are one patient's."""
     patients = group_cases(folder.cases, data.patient_pattern)
-    return _join(patients, [joining_digest(each, data) for each in checked]) if checked else patients
+    return _join(patients, [joining_digest(case, data) for case in checked]) if checked else patients
 
 
 def joining_digest(checked: Checked[Any], data: Data) -> str | None:

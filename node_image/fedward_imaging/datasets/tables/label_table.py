@@ -487,7 +487,7 @@ def join_rows(
         selection = _select(table, layout, index, [], description)
     rows, group_rows = _rows_of_scans(table, layout, index, named, selection)
 
-    has_studies = any(len(each.scans) > 1 for each in named)
+    has_studies = any(len(match.scans) > 1 for match in named)
     has_patients = layout.patient is not None or any(scan.patient for scan in index.scans)
     if has_studies and not has_patients:
         # The views of a study must stay together.
@@ -582,10 +582,10 @@ def _named_rows(table: Table, layout: Layout, index: RowIndex, split: str | None
 def _select(
     table: Table, layout: Layout, index: RowIndex, named: Sequence[NamedRow], description: Description
 ) -> RowSelection:
-    groups = [each for each in named if _names_group(layout, index, each)]
+    groups = [match for match in named if _names_group(layout, index, match)]
     if groups and _names_single_files(table, layout, named, description):
         # A row that gives the start of one file's name, as INbreast's do, describes that file like its whole name.
-        groups = [each for each in groups if len(each.scans) > 1]
+        groups = [match for match in groups if len(match.scans) > 1]
     keys = (layout.case, layout.patient, layout.split)
     return select_scans(table, groups, index.facts_of, keys, list(layout.targets.values()), description)
 

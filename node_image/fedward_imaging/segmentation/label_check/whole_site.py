@@ -34,7 +34,7 @@ def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence
     empty if too few patients have a structure.
     """
     patients = [scored for cases in patients if (scored := [each for each in cases if len(each.present)])]
-    with_structure = [cases for cases in patients if any(each.drawn.any() for each in cases)]
+    with_structure = [cases for cases in patients if any(case.drawn.any() for case in cases)]
     if len(with_structure) < FEWEST_PATIENTS:
         # Healthy patients have a Dice only with a false positive. It is always 0, and describes no mask.
         return Evidence()
