@@ -1,4 +1,4 @@
-"""The hospital's pictures as a PyTorch dataset, and their scores, for the three programs in this folder."""
+"""The hospital's 2D images as a PyTorch dataset, and their scores, for the three programs in this folder."""
 
 import torch
 from torch import nn

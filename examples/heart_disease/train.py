@@ -43,7 +43,7 @@ def read_table(file):
     # np.genfromtxt would take any unreadable cell for a missing value, and drop that patient.
     table = np.loadtxt(file, delimiter=",", comments=None, quotechar='"', encoding="utf-8-sig", converters=read_cell)
     if table.shape[1:] != (COLUMNS,):
-        raise ValueError(f"{file} is no table of {COLUMNS} columns; download UCI's file again")
+        raise ValueError(f"{file} is not a table of {COLUMNS} columns; download UCI's file again")
     table = table[~np.isnan(table[:, [*NUMBERS, CHEST_PAIN, RESTING_ECG, DIAGNOSIS]]).any(axis=1)]
     # The categories are fixed, because a site's own would give the columns another meaning at each site.
     indicators = [table[:, [CHEST_PAIN]] == [2, 3, 4], table[:, [RESTING_ECG]] == [1, 2]]

@@ -358,7 +358,7 @@ def _faults_of_weights(data: Data) -> Iterator[str]:
     for name, weights in (data.decision_weights or {}).items():
         target = targets.get(class_name(name))
         if target is None:
-            yield f"{name} is no target; use one of {', '.join(each.name for each in targets.values())}"
+            yield f"{name} is not a target; use one of {', '.join(each.name for each in targets.values())}"
             continue
         classes = target.classes or ()
         unknown = [each for each in weights if class_name(each) not in map(class_name, classes)]
@@ -373,7 +373,7 @@ def _faults_of_shares(data: Data) -> Iterator[str]:
     for name in data.positive_shares or ():
         target = targets.get(class_name(name))
         if target is None:
-            yield f"{name} is no target; use one of {', '.join(target.name for target in targets.values())}"
+            yield f"{name} is not a target; use one of {', '.join(target.name for target in targets.values())}"
         elif len(target.classes or ()) > 2:
             yield f"{name} has more than two classes, so it takes no threshold; use data.decisionWeights"
 

@@ -110,7 +110,7 @@ def _layer_of(name: str) -> str:
 def fedbn_header(missed: Iterable[str]) -> dict[str, str]:
     """Return the safetensors metadata by which a job's first model marks that its `missed_batch_norms` stay local.
 
-    All later models keep that header. A job that an earlier release has begun lacks it, and goes on as it began.
+    All later models keep that header. A job that an earlier release has begun lacks it, and continues as it began.
     """
     if not any(missed):
         return {}

@@ -80,7 +80,7 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
 
 
 def has_same_data(folder: Folder, job: JobFile) -> bool:
-    """Return whether the run in a folder can go on with the job's data.
+    """Return whether the run in a folder can resume with the job's data.
 
     That needs the same data in any folder, or else the run's own folders, where cases may have been corrected.
     """

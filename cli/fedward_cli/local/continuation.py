@@ -118,7 +118,7 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
         say(f"warning: {warning}")
 
 
-def go_on_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], say: Callable[[str], None]) -> None:
+def resume_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], say: Callable[[str], None]) -> None:
     """Prepare the run in a locked folder for the changed data of some sites, and say what stays as it was."""
     from fedward_node.gateway.scores.revisions import Revisions
     from fedward_node.trainer.erasure import stored_validations

@@ -26,7 +26,7 @@ from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.compare.baselines import add_baselines
-from fedward_cli.local.continuation import continue_run, go_on_with_changed_data
+from fedward_cli.local.continuation import continue_run, resume_with_changed_data
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.missing_tests import lacks_tests, unused_sites
 from fedward_cli.local.numbering import clear_false_start
@@ -120,7 +120,7 @@ def _run(
         check_copies(job.data_folders().values())
         job = with_forgotten_sites(job)
         found = job.site_data
-        if is_new:  # a begun run goes on, with a warning
+        if is_new:  # a begun run continues, with a warning
             check_bundle_labels(job)
             if job.job.spec.built_in_task and job.plan().only_tests:
                 found = survey_for_evaluation(job, view.say)
@@ -133,7 +133,7 @@ def _run(
             has_work = before is None or lacks_tests(before)
             attempt = begin(folder, job, again=has_work)
             if before is None:
-                go_on_with_changed_data(folder, attempt.plan, changed, view.say)
+                resume_with_changed_data(folder, attempt.plan, changed, view.say)
                 after.enter_context(reading_data(folder, attempt.plan, job.data_folders()))
             is_reviewed = not has_work and (folder.out / WARNINGS).exists()
             cautions: list[str] = []

@@ -215,7 +215,7 @@ def _averaged(sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> di
     pooled = {AUC} if any(site.summaries.histograms for site in sites.values()) else set()
     averaged = {metric for site in sites.values() for metric in site.scored} - pooled
     averaged = {metric for metric in averaged if has_overall_figure(metric, sites, regions)}
-    # A site of healthy patients has no value of most scores, and that is no gap.
+    # A site of healthy patients has no value of most scores, so none is missing.
     contributing = {name: site for name, site in sites.items() if site.metrics and not (regions and site.is_healthy)}
     return {name: site.scored & averaged for name, site in contributing.items()}
 

@@ -91,10 +91,8 @@ class SplitScores:
     @property
     def presence_note(self) -> str:
         """A sentence that explains the main Dice if false positives have lowered it."""
-        alarms = self.get("", FALSE_ALARMS, self.main[1])
-        return (
-            presence.MIXED_DICE if self._result.regions and self.main[0] == "dice" and alarms and alarms.value else ""
-        )
+        rate = self.get("", FALSE_ALARMS, self.main[1])
+        return presence.MIXED_DICE if self._result.regions and self.main[0] == "dice" and rate and rate.value else ""
 
     @property
     def overall(self) -> list[Score]:

@@ -35,7 +35,7 @@ class Checksums:
     def has_changed(self, parameter: torch.nn.Parameter, replaced: torch.nn.Parameter | None = None) -> bool:
         """Return whether a parameter has other values than it had, or than the one had that it has `replaced`.
 
-        A move to another device or precision is no change.
+        A move to another device or precision does not count as a change.
         """
         known = parameter if replaced is None else replaced
         if known not in self._sums:

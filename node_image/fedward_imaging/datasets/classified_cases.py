@@ -72,7 +72,7 @@ def _unclear_patients(checked: CheckedDataset[Any]) -> Container[str]:
     if not selection.counts_empty_targets:
         check_patient_classes(checked)
         return ()
-    # A private job goes on, because no noise would cover a refusal that one patient's classes have caused.
+    # A private job continues, because no noise would cover a refusal that one patient's classes have caused.
     check_patients_are_declared(checked)
     patients = patients_with_two_classes(checked.used)
     for patient, target in patients.items():

@@ -1,7 +1,7 @@
 """Read the files in which a hospital declares its data, whatever the layout of its folder.
 
-The code that guesses a layout tries several readings, and discards the errors of those that fail. It cannot tell them
-from the errors of a damaged declaration. So `read_declared_files` comes first on every path, and its errors are never
+The code that guesses a layout tries several readings, and discards the errors of those that fail. They look the same
+as the errors of a damaged declaration. So `read_declared_files` comes first on every path, and its errors are never
 discarded.
 
     dataset.json, the files that it names, labels.csv    are refused if they cannot be opened or parsed

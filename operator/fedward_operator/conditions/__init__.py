@@ -1,4 +1,7 @@
-"""Status conditions. The CLI imports this without the packages of the API client."""
+"""Status conditions. The CLI imports this without the packages of the API client.
+
+Their values and how they are written belong here. `hub` and `site` decide which condition holds.
+"""
 
 from fedward_operator.conditions.values import (
     ConditionState,

@@ -1,1 +1,4 @@
-"""Talking to a Kubernetes API server: nothing in here knows what a federated job is."""
+"""The client, caches and work queues for a Kubernetes API server.
+
+Nothing here depends on what a federated job is. `hub` and `site` have those decisions, and `roles` connects both.
+"""

@@ -1,4 +1,4 @@
-"""Tell a declaration that cannot be opened from one that is absent."""
+"""Distinguish a declaration that cannot be opened from one that is absent."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def why_unopened(path: Path) -> str:
         if path.is_symlink() and not path.exists():
             return "is a link to a file that is missing"
         if not path.is_file():  # opening a pipe would block
-            return "cannot be opened, because it is no regular file"
+            return "cannot be opened, because it is not a regular file"
         with path.open("rb") as file:
             start = file.read(max(map(len, _POINTERS)))
     except OSError as error:

@@ -51,7 +51,7 @@ def mean_where_present(measure: str, labels: Labels, values: Values) -> float:
     return fmean(values.get(name, math.nan) for name in names) if names else math.nan
 
 
-def false_alarm(overlap: str, labels: Labels, values: Values) -> float:
+def false_positive(overlap: str, labels: Labels, values: Values) -> float:
     """Return 1 if a case's prediction has a region that its ground truth lacks, or else 0; NaN if it lacks none."""
     names = [name_of(overlap, region) for region, is_drawn in labels.items() if not is_drawn]
     return float(any(values.get(name) == 0 for name in names)) if names else math.nan
@@ -87,13 +87,13 @@ def summarise_by_presence(
     found = {}
     for region in (ALL_REGIONS, *regions) if is_by_region else (ALL_REGIONS,):
         dices = []
-        alarms = []
+        false_positives = []
         for labels, scores in cases:
             scoped = labels_in_scope(labels, region, is_by_region=is_by_region)
             dices.append(mean_where_present("dice", scoped, scores))
-            alarms.append(false_alarm("dice", scoped, scores))
+            false_positives.append(false_positive("dice", scoped, scores))
         found[name_of(DICE_PRESENT, region)] = summarise(dices, patients)
-        found[name_of(FALSE_ALARMS, region)] = summarise(alarms, patients)
+        found[name_of(FALSE_ALARMS, region)] = summarise(false_positives, patients)
     return {name: moments for name, moments in found.items() if moments.patients}
 
 

@@ -55,7 +55,7 @@ def _unexchanged_findings(out: Path) -> Iterator[Finding]:
 
 
 def _capped_findings(result: Result, out: Path) -> Iterator[Finding]:
-    """Yield the sites whose announced cases exceed the cap. Only its own site knows a program's number of samples."""
+    """Yield the sites whose announced cases exceed the cap. A program's number of samples stays at its site."""
     try:
         plan = Folder(out).read_plan()
     except (OSError, InputError):  # the folder was passed on without its plan

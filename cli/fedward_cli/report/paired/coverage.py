@@ -19,7 +19,7 @@ from fedward_protocol.scores.known_metrics import is_quality, split_name
 from fedward_protocol.scores.presence import (
     ALL_REGIONS,
     Labels,
-    false_alarm,
+    false_positive,
     has_single_regions,
     labels_in_scope,
     mean_where_present,
@@ -83,7 +83,7 @@ class Coverage:
         if any(labels.values()):
             self._add(key, [self._mean_over(labels, case) for case in runs])
         if not all(labels.values()):
-            self.false_alarms[key] = [false_alarm(self._overlap, labels, case.values) for case in runs]
+            self.false_alarms[key] = [false_positive(self._overlap, labels, case.values) for case in runs]
 
     def _recorded_labels(self, runs: Sequence[ScoredCase]) -> Labels:
         """Return whether a case's label has each region that its site draws; nothing if no run has recorded that."""

@@ -371,7 +371,7 @@ class ColumnRules:
         return match.narrowed > 0 or _fits_half(match)
 
     def _fits_without_name(self, column: Column, match: Match) -> bool:
-        """Return whether a column whose heading says nothing about scans still tells those of most patients apart."""
+        """Return whether a column with an unrelated heading still distinguishes the scans of most patients."""
         if not match.narrowed or not _fits_half(match):
             return False
         if self._tells_rows_apart(column):

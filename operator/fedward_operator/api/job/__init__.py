@@ -1,4 +1,7 @@
-"""FederatedJob, and SiteJob: one site's part in it."""
+"""FederatedJob, and SiteJob: one site's part in it.
+
+Only the fields of these two resources belong here. `hub` plans a job, and `site` admits it.
+"""
 
 from fedward_operator.api.job.model import (
     AGGREGATOR_CLAIM,

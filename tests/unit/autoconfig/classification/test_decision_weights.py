@@ -91,7 +91,7 @@ def test_an_evaluation_with_another_rule_is_warned_of():
 @pytest.mark.parametrize(
     ("statistics", "weights", "cause"),
     [
-        (SKEWED, {"grade": {"a": 2}}, "grade is no target"),
+        (SKEWED, {"grade": {"a": 2}}, "grade is not a target"),
         (SKEWED, {"diagnosis": {"x": 2}}, "no class x"),
         (with_cases(a=50, b=10), {"diagnosis": {"b": 2}}, "threshold"),
     ],

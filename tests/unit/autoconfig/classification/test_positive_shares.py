@@ -108,7 +108,7 @@ def test_a_studys_approval_covers_another_share_but_not_another_level():
 
 @pytest.mark.parametrize(
     ("statistics", "name", "cause"),
-    [(LARGE, "grade", "grade is no target"), (with_cases(a=9, b=9, c=9), "diagnosis", "more than two")],
+    [(LARGE, "grade", "grade is not a target"), (with_cases(a=9, b=9, c=9), "diagnosis", "more than two")],
 )
 def test_a_share_that_would_have_no_effect_is_refused(statistics, name, cause):
     with pytest.raises(UnresolvableError, match=cause):

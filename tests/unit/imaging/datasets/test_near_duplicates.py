@@ -185,7 +185,7 @@ def test_a_trainer_searches_only_if_that_can_change_the_split_of_the_check(
     assert splits_of(of_trainer) == splits_of(of_check)
 
 
-def test_a_restarted_trainer_keeps_near_copies_together_without_a_search(tmp_path, monkeypatch):
+def test_a_restarted_trainer_keeps_near_duplicates_together_without_a_search(tmp_path, monkeypatch):
     root = write_pictures(tmp_path / "scans", twins(4))
     cohort = enter_job(root, monkeypatch)
     cases_of_job(checked(root))
