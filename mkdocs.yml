@@ -64,7 +64,7 @@ nav:
       - Evaluate and report: how-to/evaluation.md
       - Simulate hospitals and compare: how-to/compare.md
       - Improve a poor score: how-to/poor-score.md
-      - Predict (run inference): how-to/predict.md
+      - Predict: how-to/predict.md
   - Administer:
       - Join as a hospital: how-to/hospital-admin.md
       - One server without Kubernetes: how-to/one-server.md

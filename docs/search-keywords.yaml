@@ -57,6 +57,8 @@ explanation/privacy.md:
 
 explanation/threat-model.md:
   top: security, secure, vulnerabilities, attacks
+  a-malicious-hub: malicious server
+  encrypt-the-storage-yourself: encryption at rest
   malicious-code-in-a-trainer: sandbox, untrusted code, remote code execution
   a-malicious-hospital-poisoning-and-backdoors: malicious client, adversarial, label flipping, defense
   small-groups-mincases: small sample size, privacy leakage
@@ -84,7 +86,7 @@ how-to/data.md:
     specific file
   images-of-different-sizes-or-resolutions: >-
     variable shape, varying dimensions, different number of slices, slice thickness, anisotropic, non-square
-  how-much-data-do-i-need-number-of-patients: small dataset, few samples, minimum number of images, limited data
+  how-much-data-do-i-need: small dataset, few samples, minimum number of images, limited data, number of patients
   use-an-nnu-net-decathlon-or-brats-dataset: dataset conversion, convert dataset, MSD, BIDS, public dataset
   declare-ct-or-multiple-modalities: >-
     multimodal, multi-modality, multi-channel input, PET/CT, multi-sequence MRI, channel names, additional input, CBCT,
@@ -99,7 +101,8 @@ how-to/data.md:
 
 how-to/labels.md:
   top: ground truth, annotations, mask format
-  name-the-labels-multi-class-segmentation: >-
+  name-the-labels: >-
+    multi-class segmentation,
     multiple classes, multi-organ, label values, consecutive labels, unexpected label, RGB mask, color mask, 255, number
     of classes, background label, one-hot mask, non-consecutive, continuous label values
   hospitals-use-different-label-values: remap labels, label mapping, inconsistent label ids
@@ -170,6 +173,7 @@ how-to/train.md:
 how-to/screening.md:
   top: rare disease, low prevalence, mostly normal scans, control group
   read-the-dice-of-the-ill-and-the-false-positive-rate: false alarms, positive cases only
+  choose-a-smallest-volume: minimum lesion size
 
 how-to/classification.md:
   top: image classification, binary, multi-class, diagnosis, X-ray, classification instead of segmentation
@@ -263,14 +267,15 @@ how-to/poor-score.md:
   exclude-a-case: skip a file, remove a sample, bad case
 
 how-to/predict.md:
-  top: inference, apply trained model, segment new images, single image, unseen data
+  top: run inference, apply trained model, segment new images, single image, unseen data
   check-the-results-and-their-uncertainty: confidence score, quality control, visualize predictions, overlay
   save-probabilities: softmax output, probability map, logits, soft prediction, segmentation threshold
   measure-volumes: >-
     compute volume, calculate organ volume, lesion size, volumetry, statistics, area, 3D printing, 3D model, rendering,
     STL, OBJ
   get-a-mask-for-each-overlapping-structure: separate file per class, binary masks
-  explain-a-classifier-with-heat-maps-saliency: >-
+  explain-a-classifier-with-heat-maps: >-
+    saliency,
     Grad-CAM, GradCAM, CAM, explainability, interpretability, attention, activation map
   the-predicted-mask-looks-black: output all black, cannot see segmentation, output label values
   the-prediction-is-empty: >-
@@ -346,7 +351,7 @@ how-to/hub-admin.md:
     authentication, MFA, multi-user, auth, identity provider, IdP, OAuth
   share-a-hub-between-teams: multi-tenancy, multiple projects, several federations, two servers
   hardware-and-sizing: server requirements, server memory, server RAM, server GPU
-  install-offline-air-gapped: no internet, offline deployment, Docker images
+  install-offline: air-gapped, no internet, offline deployment, Docker images
   uninstall: remove, delete everything
 
 how-to/operate-a-hub.md:
@@ -365,7 +370,7 @@ how-to/monitoring.md:
 how-to/upgrading.md:
   top: update to a new version, migration
   run-different-versions: version mismatch, backward compatibility, client and server versions
-  roll-back-downgrade: old version, previous release
+  roll-back: downgrade, old version, previous release
 
 how-to/approving.md:
   review-approve-and-decline-jobs: approval, reject, control which code or algorithm runs, code review

@@ -184,7 +184,7 @@ def test_an_upgrade_deploys_a_rebuilt_image_and_the_trial_spares_what_is_not_its
 
 
 def test_the_commands_for_a_hospital_without_internet_work(registry, clone):
-    commands = tutorials.commands(HUB, "Install offline (air-gapped)")
+    commands = tutorials.commands(HUB, "Install offline")
 
     printed = tutorials.run(commands, clone, REGISTRY=registry, PYTHONPATH="")
 
