@@ -12,7 +12,7 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
 from fedward_autoconfig.inheritance import EarlierModel
-from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
+from fedward_autoconfig.segmentation.healthy_cohorts import drift_warnings, label_counts, lack_of_findings
 from fedward_autoconfig.spec.capabilities import Capability
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata, show_duration
@@ -228,6 +228,7 @@ class Planner:
             files["outlook.json"] = json.dumps(rows)
         doubts = outlook.warnings()
         doubts += cautions(given, plan, earlier, shared.statistics.values(), capabilities)
+        doubts += drift_warnings(plan, {site: label_counts(each) for site, each in statistics.items()})
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
         doubts += _planned_without(absent)

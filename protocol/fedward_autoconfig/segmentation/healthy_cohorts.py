@@ -1,13 +1,18 @@
-"""Refuse a training in which nobody has a finding. A single site may well have only healthy patients."""
+"""Refuse a training in which nobody has a finding, and warn a researcher's own code of a site that has none."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from fedward_autoconfig.segmentation.resolution import trained_labels
 from fedward_autoconfig.spec.draft import show_names
+from fedward_protocol.advice import Advice
+from fedward_protocol.datasets.label_values import matching_labels
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.plan import Data
+from fedward_protocol.plan import Data, Plan
+
+LabelCounts = Mapping[str, int | None]
+"""How many cases of a site have each label that it draws; None where the site withholds that number."""
 
 
 def lack_of_findings(sites: Collection[str], statistics: Mapping[str, Statistics], data: Data) -> str:
@@ -28,3 +33,44 @@ def lack_of_findings(sites: Collection[str], statistics: Mapping[str, Statistics
         f"no case at {show_names(sites)} has {names}, so there is nothing to learn; add a training site with "
         "findings, or check that the masks are the right files"
     )
+
+
+def label_counts(site: Statistics) -> LabelCounts:
+    """Return the counts that a site's statistics give."""
+    return {label.name: label.cases for label in site.labels if label.drawn}
+
+
+def may_drift(plan: Plan) -> bool:
+    """Return whether a job averages models that a researcher's own code may have trained on masks."""
+    if plan.model.is_built_in or plan.data.targets or plan.data.is_unlabelled:
+        return False
+    return plan.rounds.count > 0 and len(plan.training_sites) > 1
+
+
+def drift_warnings(plan: Plan, counts: Mapping[str, LabelCounts]) -> Iterator[Advice]:
+    """Yield a warning if a program or a bundle trains at a site whose masks show nothing.
+
+    Such a site's local steps lead to a model that marks nothing, and the average with it can lose half of its Dice.
+    The built-in segmentation keeps its quality in the same studies.
+    """
+    if not may_drift(plan):
+        return
+    healthy = [site for site in plan.training_sites if _shows_nothing(counts.get(site, {}), plan.data)]
+    if not healthy:
+        return
+    names = show_names(healthy)
+    if len(healthy) == len(plan.training_sites):
+        yield Advice(f"no mask at {names} has a finding", "add a training site with findings, or check the masks")
+        return
+    yield Advice(
+        f"the model may miss findings, because no mask at {names} has one, and training there pulls the average "
+        "towards marking nothing",
+        f"train for more rounds with fewer local steps, or only test at {names} with evaluation.externalSites",
+    )
+
+
+def _shows_nothing(counts: LabelCounts, data: Data) -> bool:
+    trained = set(counts) - {"ignore"}
+    if data.regions:
+        trained = matching_labels([name for labels in data.regions.values() for name in labels], trained)
+    return bool(trained) and all(counts[name] == 0 for name in trained)
