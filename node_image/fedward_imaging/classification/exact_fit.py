@@ -20,9 +20,10 @@ import numpy as np
 from fedward_imaging.classification import head
 from fedward_imaging.classification.feature_rows import FeatureRows
 from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
+from fedward_imaging.classification.head_check import DEFAULT_LIMIT
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
 from fedward_protocol.classifier import SOLVER_MEMORY, rounds_per_penalty
-from fedward_protocol.linear_head import coarse_statistics
+from fedward_protocol.linear_head import coarse_statistics, describes_scans, variances_of
 
 _ANCHOR = "solver.anchor"
 """The tensor with the head's coefficients after the last L-BFGS step that was accepted."""
@@ -107,8 +108,20 @@ class ExactFit:
         # A mean over all cases would show how many have no class: the first loss of each other one is known.
         return loss / max(1, int((self._classes != UNKNOWN).any(axis=1).sum()))
 
+    def is_unfamiliar_to(self, tensors: Tensors) -> bool:
+        """Return whether the head's feature statistics call this site's own training scans unfamiliar, on average.
+
+        They can after an absence, because a round in which another site joins keeps only its own sites' statistics.
+        The answer follows from the site's means and mean squares alone, so it shows no more than round 1 does.
+        """
+        if not describes_scans(tensors):
+            return False
+        mean = tensors[MEAN].astype(np.float64)
+        squared_deviations = self._moment(2) - 2 * mean * self._moment(1) + np.square(mean)
+        return bool(np.mean(squared_deviations / variances_of(tensors)) > DEFAULT_LIMIT)
+
     def add_late_statistics(self, tensors: Tensors) -> None:
-        """Add the feature statistics of a site that missed round 1, after `take_round` of its first round.
+        """Add the feature statistics of a site that the head's lack, after `take_round` of its first round back.
 
         The other sites submit the pooled statistics unchanged, so the average then describes this site too. The values
         are rounded, because they are the only change, which secure aggregation therefore cannot hide.

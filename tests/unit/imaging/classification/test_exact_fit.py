@@ -130,6 +130,17 @@ def test_a_site_that_joins_in_the_last_rounds_leaves_the_statistics_alone():
     assert np.allclose(late[SQUARES], never[SQUARES])
 
 
+@pytest.mark.parametrize(("pooled_sites", "is_unfamiliar"), [([0, 1], False), ([1], True)])
+def test_a_site_finds_out_whether_another_has_replaced_its_statistics(pooled_sites, is_unfamiliar):
+    sites = unlike_sites(2)
+    sites[1] = (sites[1][0] + np.random.default_rng(1).normal(0, 8, FEATURES).astype(np.float32), sites[1][1])
+    tensors = first_tensors(FEATURES, 1)
+    ExactFit(*pooled([sites[number] for number in pooled_sites]), [1]).take_round(tensors, 1, 1.0)
+
+    assert ExactFit(*sites[0], [1]).is_unfamiliar_to(tensors) == is_unfamiliar
+    assert (distances(sites[0][0], tensors).mean() > 2) == is_unfamiliar
+
+
 def test_one_patient_changes_few_of_the_means_that_a_late_site_sends():
     features = np.random.default_rng(0).normal(0.5, 1, (200, FEATURES)).astype(np.float32)
     sent = []
