@@ -8,7 +8,8 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.trained_model import data_folders_of, lineage_of, runs_behind
+from fedward_cli.folders.site_copy import receipt_of
+from fedward_cli.folders.trained_model import data_folders_of, initial_weights_of, lineage_of, runs_behind
 from fedward_cli.records import read_result
 from fedward_protocol.datasets.cohort import Cohort, Part
 from fedward_protocol.datasets.pools import pooled_folders
@@ -119,15 +120,31 @@ def unfitted_sites_by_job(weights: Path) -> dict[str, tuple[str, ...]]:
     return found
 
 
+def _absent_sites(weights: Path) -> set[tuple[str, str]]:
+    """Return the sites that a job behind a weights file has listed without an update, each with that job's UID.
+
+    A run and a cluster's report record them in their result, and a hospital's copy in its receipt.
+    """
+    absent = set()
+    oldest = weights
+    for run in runs_behind(weights):
+        plan = run.read_plan()
+        absent |= {(plan.job.uid, site) for site in plan.training_sites if "training" in unused_splits(run, site)}
+        if run.weights.is_symlink():
+            oldest = initial_weights_of(run)
+    if receipt := receipt_of(oldest):
+        missing = receipt.sites.missing if receipt.sites else {}
+        absent |= {(receipt.job.uid, site) for site, last_round in missing.items() if not last_round}
+    return absent
+
+
 def sites_that_trained(weights: Path) -> dict[str, Path | None]:
     """Return the sites that are known to have trained the model in a weights file.
 
     Each site maps to its latest data folder if the run was local, and otherwise to None.
     """
-    history = ModelHistory.of(weights)
-    trained = history.trained_sites()
-    folders = {site.name: site.data for site in reversed(trained)}
-    absent = {(site.plan.job.uid, site.name) for site in history.sites if site not in trained}
+    folders = {site.name: site.data for site in reversed(ModelHistory.of(weights).trained_sites())}
+    absent = _absent_sites(weights)
     found = {}
     for ancestor in lineage_of(weights):
         for site in ancestor.sites:

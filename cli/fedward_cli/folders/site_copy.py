@@ -104,6 +104,16 @@ def read_folder(folder: Path) -> tuple[Plan, Path, dict[str, float]]:
     return read_plan(folder), folder / weights, receipt.thresholds
 
 
+def receipt_of(weights: Path) -> Receipt | None:
+    """Return the receipt of the site's copy whose model a weights file is; None if it is in no readable copy."""
+    if weights.name not in (MODEL, SITE_MODEL):
+        return None
+    try:
+        return Receipt.model_validate_json(weights.with_name(RECEIPT).read_bytes())
+    except (OSError, ValidationError):
+        return None
+
+
 def read_plan(folder: Path) -> Plan:
     try:
         return Plan.parse((folder / PLAN).read_bytes())

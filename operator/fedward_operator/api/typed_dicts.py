@@ -148,6 +148,7 @@ class ModelInStatusDict(TypedDict, total=False):
     thresholds: dict[str, float]
     sites: list[str]
     missingSites: list[str]
+    absentSites: list[str]
 
 
 @final

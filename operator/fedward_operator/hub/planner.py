@@ -278,7 +278,12 @@ class Planner:
             plan = Plan.parse((found.get("data") or {}).get("plan.json", "").encode())
         except ValidationError:
             return None
-        return EarlierModel(plan, models[name].get("thresholds") if name in sources else None)
+        if name not in sources:
+            return EarlierModel(plan)
+        # A site that missed this job may still have trained the model that it started from.
+        in_ancestors = {site for ancestor in plan.ancestors for site in ancestor.sites}
+        absent = frozenset(models[name].get("absentSites", ())) - in_ancestors
+        return EarlierModel(plan, models[name].get("thresholds"), absent_sites=absent)
 
     async def _code(self, owner: Owner, spec: FederatedJobSpec) -> dict[str, str] | None:
         name = spec.model.config_map

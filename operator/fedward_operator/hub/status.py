@@ -249,6 +249,8 @@ def _model(progress: pb.JobStatus | None) -> ModelInStatusDict | None:
         shown["sites"] = list(progress.best_sites.trained)
     if progress.best_sites.missing:
         shown["missingSites"] = sorted(progress.best_sites.missing)
+    if absent := [site for site, last_round in progress.best_sites.missing.items() if not last_round]:
+        shown["absentSites"] = sorted(absent)
     return shown
 
 

@@ -1651,6 +1651,13 @@ spec:
                     items:
                       type: string
                       pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                  absentSites:
+                    type: array
+                    description: Those of missingSites that did not train it in any earlier round either
+                    maxItems: 256
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
               choices:
                 type: array
                 description: What model.auto chose, and why

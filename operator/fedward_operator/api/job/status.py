@@ -61,6 +61,9 @@ class ModelInStatus(Resource):
     missing_sites: tuple[Name, ...] | None = Field(
         None, max_length=256, description="Other training sites of the job, to which it is not fitted"
     )
+    absent_sites: tuple[Name, ...] | None = Field(
+        None, max_length=256, description="Those of missingSites that did not train it in any earlier round either"
+    )
 
 
 class ChoiceInStatus(Resource):

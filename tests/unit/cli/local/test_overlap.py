@@ -4,11 +4,13 @@ import json
 import shutil
 
 import pytest
+from tests.unit.cli.models.stored_models import keep
 from tests.unit.cli.recorded_runs import recorded_run, scan_of, tumour_plan, write_scans
 
 from fedward_cli.data.pooling import write_pool
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
+from fedward_cli.folders.model_history import sites_that_trained
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.local.evaluation import evaluation_request
@@ -102,6 +104,23 @@ def test_a_model_has_not_seen_the_training_patients_of_a_site_that_did_not_train
 
     assert evaluation_request(trained.out, [f"north={north}"]).job().job.spec.evaluation.external_sites == ("north",)
     assert evaluate(trained, east)[0].keys() == seen
+
+
+def test_a_site_that_never_trained_is_external_to_the_report_of_a_cluster(trained, north):
+    record_absence(trained)
+    trained.attempt.unlink()
+
+    assert evaluation_request(trained.out, [f"north={north}"]).job().job.spec.evaluation.external_sites == ("north",)
+
+
+@pytest.mark.parametrize(("last_round", "sites"), [(0, {"south"}), (2, {"north", "south"})])
+def test_the_copy_of_a_hospital_knows_which_sites_never_trained(tmp_path, last_round, sites):
+    copy = keep(tmp_path, tumour_plan(sites=["north", "south"]))
+    receipt = json.loads((copy / "receipt.json").read_text())
+    receipt["sites"] = {"trained": ["south"], "missing": {"north": last_round}}
+    (copy / "receipt.json").write_text(json.dumps(receipt))
+
+    assert sites_that_trained(copy / "model.safetensors").keys() == sites
 
 
 def test_without_the_training_data_only_identical_scans_are_found(trained, north, east):

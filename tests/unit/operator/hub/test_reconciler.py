@@ -15,7 +15,7 @@ from fedward_operator.hub import resources
 from fedward_operator.hub.cache import Owner
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Ancestor, Plan
 
 
 @pytest.fixture
@@ -264,6 +264,27 @@ async def test_a_job_with_only_external_sites_needs_no_statistics_and_counts_the
     assert plan.rounds.quorum == len(SITES)
     assert find(hub.api.status["conditions"], "SettingsChecked") is None
     assert f"0 of {len(SITES)} sites are connected" in str(hub.api.status["conditions"])
+
+
+@pytest.mark.parametrize(("absent", "trained_before"), [(True, False), (False, False), (True, True)])
+async def test_a_listed_site_is_external_only_if_it_has_never_trained_the_model(hub, absent, trained_before):
+    site = SITES[0]
+    earlier = plan_for(hospital(), versions=["0.10.0"], training={"patch": [56, 42]})
+    ancestors = (Ancestor(job=earlier.job, sites=(site,)),) if trained_before else ()
+    earlier = earlier.model_copy(update={"sites": ("elsewhere", site), "ancestors": ancestors})
+    files = {"plan.json": earlier.canonical().decode()}
+    hub.api.writes.append((kinds.CONFIG_MAP, {"metadata": {"name": naming.plan("earlier")}, "data": files}))
+    model = {"sha256": "e" * 64, "missingSites": [site], "absentSites": [site] if absent else []}
+    status = {"conditions": [{"type": "Completed", "status": "True"}], "model": model}
+    hub.caches.jobs.put(stored({"metadata": {"namespace": KEY[0], "name": "earlier"}, "spec": {}, "status": status}))
+    for name in SITES:
+        join(hub, name, version="0.10.0")
+    source = {"auto": {}, "initial": {"job": "earlier"}}
+
+    await settle(hub, spec(model=source, rounds={"count": 0}, training={}, evaluation={"externalSites": list(SITES)}))
+
+    is_refused = "is not external" in find(hub.api.status["conditions"], "Admitted")["message"]
+    assert is_refused == (trained_before or not absent)
 
 
 @pytest.mark.parametrize(

@@ -164,9 +164,10 @@ def test_a_job_that_ended_early_shows_its_last_round_and_the_reason():
 def test_the_status_names_the_sites_of_the_model_and_those_that_it_lacks():
     ended = progress("Completed", 5)
     ended.best.CopyFrom(pb.ModelRef(round=4, digest=bytes([4]) * 32))
-    ended.best_sites.CopyFrom(pb.ModelSites(trained=["north"], missing={"south": 1}))
+    ended.best_sites.CopyFrom(pb.ModelSites(trained=["north"], missing={"south": 1, "west": 0}))
     model = SimulatedJob().started().after(10, **RUNNING | {"progress": ended}).status["model"]
-    assert (model["sites"], model["missingSites"]) == (["north"], ["south"])
+    assert (model["sites"], model["missingSites"]) == (["north"], ["south", "west"])
+    assert model["absentSites"] == ["west"]
 
 
 def test_the_best_model_takes_precedence_over_the_latest_and_stays_in_the_status():
