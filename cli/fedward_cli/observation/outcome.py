@@ -127,6 +127,7 @@ def result_of(
         for site in closed.missing
     )
     advice = commands_for(task).if_untrained(plan) if task else ""
+    advice = "; otherwise ".join(filter(None, [unchanged.likely_cause(plan), advice]))
     unmeasured = [Problem.of(NOT_EVALUATED, text) for text in departures(history)]
     is_reported = plan.evaluation.metric in status.metrics
     is_expected = plan.evaluation.metric and plan.data.validation_fraction and not plan.only_tests

@@ -9,6 +9,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
 from fedward_protocol.advice import Advice
 from fedward_protocol.default_cap import CAPPED_WARNING, WEIGHT_CAPPED
+from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
@@ -55,6 +56,15 @@ def of_delivery(
             remedy = f"{advice}; otherwise {remedy}"
         detail = f"no round improved {metric}, so the final model still has its initial weights"
         yield Problem.of(REASON, Advice(detail, remedy))
+
+
+def likely_cause(plan: Plan) -> str:
+    """Return the setting that can explain why no round has improved the model; empty if the plan has none."""
+    if plan.privacy.filters:
+        return "compare with a run without privacy.filters"
+    if plan.model.initial:
+        return "keep model.initial if its scores are good enough"
+    return ""
 
 
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:

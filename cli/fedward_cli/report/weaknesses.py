@@ -61,12 +61,12 @@ def model_findings(
             remedy += f" A lower {_CROP_SHARE} can also help."
         yield Finding(code=code, message=_joined(*found.values()), remedy=remedy)
     if result.regions:
-        yield from _false_positives(board, result)
+        yield from _false_positives(board, result, filters)
     if not _known_cause(result, filters):
         yield from _weak_features(board, result)
 
 
-def _false_positives(board: list[SplitScores], result: Result) -> Iterator[Finding]:
+def _false_positives(board: list[SplitScores], result: Result, filters: Filters) -> Iterator[Finding]:
     """Yield a finding if many cases are marked with a region that they lack. A finer grid would not help there."""
     found = {split.split: sentence for split in board if (sentence := _marked(split))}
     if not found:
@@ -77,6 +77,9 @@ def _false_positives(board: list[SplitScores], result: Result) -> Iterator[Findi
     )
     if result.rounds_planned:
         remedy += " More healthy scans in the training, or more rounds, can also help."
+    if result.rounds_planned and (cause := _known_cause(result, filters)):
+        # Noise or short steps make a model mark healthy scans, which says nothing about the ground truth.
+        remedy = f"{cause} {remedy}"
     yield Finding(code="FalsePositivesFrequent", message=" ".join(found.values()), remedy=remedy)
 
 

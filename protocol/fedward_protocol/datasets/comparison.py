@@ -250,7 +250,11 @@ def _classes(
     names = {class_name(each.name): each.name for classes in found.values() for each in classes}
     counts = {site: {class_name(each.name): each.cases for each in classes} for site, classes in found.items()}
     if lacking := tuple(site for site in sites if counts[site].keys() != names.keys()):
-        held = {site: listed((names[key] for key in keys), separator=" + ") or "none" for site, keys in counts.items()}
+        held = {}
+        for site, keys in counts.items():
+            # A site that has the column but names no class has too few patients in each.
+            has_target = any(class_name(each.name) == class_name(target) for each in sites[site])
+            held[site] = listed((names[key] for key in keys), separator=" + ") or ("withheld" if has_target else "none")
         message = f'the classes of "{target}" are {_by_site(held)}'
         remedy = "A site may lack a class, or have too few patients in it to share its name."
         # Two names that one site uses side by side do not mean the same.

@@ -7,6 +7,7 @@ from tests.unit.cli.report.graded_runs import GRADE, ended, plan_of
 
 from fedward_cli.observation.progress import of_status
 from fedward_cli.observation.unchanged import of_delivery
+from fedward_protocol.plan import GaussianNoise
 from fedward_protocol.wire import federation_pb2 as pb
 
 EXAMPLE = "examples/classification/measurements.py"
@@ -33,6 +34,24 @@ def test_an_untrained_classifier_of_volumes_points_to_the_example(tmp_path, patc
     (remedy,) = [each.remedy for each in result.findings if each.code == "ModelUnchanged"]
     assert (EXAMPLE in remedy) == names_example
     assert (Path(__file__).parents[4] / EXAMPLE).exists()
+
+
+@pytest.mark.parametrize(
+    ("section", "changes", "field"),
+    [
+        ("model", {"initial": "e" * 64}, "model.initial"),
+        ("privacy", {"filters": (GaussianNoise(name="gaussianNoise", max_norm=1, multiplier=1),)}, "privacy.filters"),
+    ],
+)
+def test_the_remedy_for_an_unchanged_model_begins_with_the_setting_that_explains_it(tmp_path, section, changes, field):
+    plan = plan_of(["north"], [GRADE], training={"patch": [224, 224]})
+    plan = plan.model_copy(update={section: getattr(plan, section).model_copy(update=changes)})
+    status = pb.JobStatus(state="Completed", best=pb.ModelRef(round=0), latest=pb.ModelRef(round=1))
+
+    result = ended(tmp_path, plan, [pb.Observation(status=status)])
+
+    (remedy,) = [each.remedy for each in result.findings if each.code == "ModelUnchanged"]
+    assert field in remedy.partition(";")[0]
 
 
 def test_the_sites_of_a_resumed_run_are_not_lost_before_they_connect(documents):

@@ -184,7 +184,7 @@ def test_a_weakness_without_an_overall_figure_is_still_named(poor, tmp_path):
         assert "--effort full" in text
 
 
-def screening(folder, *rows, traits=()):
+def screening(folder, *rows, traits=(), **others):
     """Return the texts about an external test of one site. Each row is a metric, its value and its patients."""
     scored = tuple(
         Score(split="external", site=site, metric=metric, label=label, value=value, patients=count, cases=count)
@@ -194,7 +194,7 @@ def screening(folder, *rows, traits=()):
     )
     sites = runs.site_results(runs.SITES, 6, traits=traits)
     changes = {"segmentation": Segmentation(regions=("lesion",)), "sites": sites, "has_derived_scores": True}
-    return texts(folder, {}, scores=scored, **changes)
+    return texts(folder, {}, scores=scored, **changes, **others)
 
 
 def test_false_positives_are_counted_and_are_not_called_misses(tmp_path):
@@ -204,6 +204,14 @@ def test_false_positives_are_counted_and_are_not_called_misses(tmp_path):
         assert "30 of 44 patients" in text
         assert "smallest volume" in text
         assert "fails to detect" not in text
+
+
+def test_false_positives_are_first_put_down_to_a_rule_that_can_cause_them(tmp_path):
+    network = runs.result().network.model_copy(update={"aggregation": "FedAdam"})
+
+    terminal, _, _ = screening(tmp_path, ("dice_present", 0.9, 6), ("false_alarms", 30 / 44, 44), network=network)
+
+    assert terminal.index("steps of FedAdam") < terminal.index("ground truth has overlooked")
 
 
 def test_misses_do_not_get_the_remedy_for_false_positives(tmp_path):

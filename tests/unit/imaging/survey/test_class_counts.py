@@ -107,6 +107,14 @@ def test_sites_are_compared_by_their_classes(tmp_path, north, south, codes):
     assert [asdict(each)["code"] for each in compare_sites(statistics)] == codes
 
 
+def test_a_site_that_withholds_all_its_classes_is_not_said_to_have_none(tmp_path):
+    grades = {"north": "ab" * 10, "south": "aabb"}
+    folders = {name: site(tmp_path / name, grade=grade) for name, grade in grades.items()}
+    statistics = {name: survey(each, targets={"grade": ()}, min_cases=3).statistics for name, each in folders.items()}
+    (difference,) = compare_sites(statistics)
+    assert difference.message.endswith("withheld at south")
+
+
 def test_a_share_that_lacks_withheld_classes_says_so(tmp_path):
     grades = {"north": "a" * 34 + "b" * 6 + "ccdd", "south": "a" * 10 + "b" * 30}
     folders = {name: site(tmp_path / name, grade=grade) for name, grade in grades.items()}
