@@ -3,33 +3,31 @@
 import csv
 import json
 import re
-from collections import Counter
 
 import numpy as np
 from tests.process.in_process import fedward
 from tests.studies import models
 from tests.studies.hospitals import LABELS, new_patients, patients_of, sites_of
+from tests.studies.jobs import absences_of, settings_of
 from tests.studies.running import BASELINES
 from tests.studies.tolerances import least_quality
 
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.label_check.evidence import Cause
+from fedward_protocol.wire import federation_pb2 as pb
 
 CAUSES = {
-    "partial": "largest",
-    "fedadam": "FedAdam",
-    "median": "Median",
-    "clipping": "NormClippedMean",
-    "int8": "int8",
+    "partial": r"The cause may be partial sharing|learn little, because filtering with percentile",
+    "fedadam": r"FedAdam moved it by|The cause may be .*steps of FedAdam",
+    "clipping": r"NormClippedMean moved it by|The cause may be .*steps of NormClippedMean",
 }
-"""The values that may cost a model its quality, each with the words by which a warning names it.
+"""The values that may cost a model its quality, each with the pattern of a warning that names it as the cause.
 
 No absence is among them, because the hospitals' patients are alike.
 """
-_COUNTS = {"ClassTiny", "ClassesDiffer"}
-"""These codes only state how few patients a class has, which is true of tiny studies."""
-_BLAMING = {*Cause, *NoticeCode, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"} - _COUNTS
-_HEADLINE = re.compile(r"^(?:Test|Validation) (?:AUC|[Dd]ice)\D*(\d\.\d+)", re.MULTILINE)
+_BLAMING = {*Cause, *NoticeCode, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"}
+_TINY_CLASS = 10
+_AVERAGES = ("mean", "pooled", "mean of sites")
 _ROUNDING = 0.005
 
 
@@ -43,19 +41,26 @@ def faults_of(study, folder):
         faults.append("The delivered bundle could not load its own network.")
     if study.start != "compared":
         run = Run(study, folder / "out")
-        return [*faults, *run.faults(), *run.headline_faults(printed), *_training_faults(folder, run)]
+        faults += [*run.course_faults(), *run.faults(), *run.headline_faults(printed)]
+        return [*faults, *_training_faults(folder, run)]
     federated = Run(study, _compared(study, folder, "federated"))
-    faults += [*federated.faults(), *_training_faults(folder, federated)]
+    faults += [*federated.course_faults(), *federated.faults(), *_training_faults(folder, federated)]
+    faults += federated.row_faults(printed)
     for name in BASELINES:
         baseline = Run(study, _compared(study, folder, name), baseline=name)
-        faults += [f"{name}: {fault}" for fault in baseline.faults()]
-        if baseline.patients("test") != federated.patients("test") and baseline.patients("test"):
+        faults += [f"{name}: {fault}" for fault in [*baseline.faults(), *baseline.row_faults(printed)]]
+        if baseline.patients("test") != federated.patients("test"):
             faults.append(f"{name} has other test patients than the federation.")
     return faults
 
 
 def _compared(study, folder, name):
     return folder / "out/runs" / f"{name}-seed-{study.seed}"
+
+
+def _patient_of(case):
+    """Return the patient in a case's name, before which a pool puts the site."""
+    return re.search(r"[a-z]+\d+$", case)[0]
 
 
 def _opt_out_faults(study, folder):
@@ -70,12 +75,12 @@ def _opt_out_faults(study, folder):
 
 
 def _training_faults(folder, run):
-    """Yield the test patients whom a program of the researcher has recorded in a batch."""
+    """Yield the held-out patients whom a program of the researcher has recorded in a batch."""
     if not run.study.is_built_in:
-        trained = set((folder / "trained.txt").read_text().split())
+        trained = set(map(_patient_of, (folder / "trained.txt").read_text().split()))
         assert trained
-        if leaked := trained & run.patients("test"):
-            yield f"Test patients have trained: {sorted(leaked)}."
+        if leaked := trained & run.held_out():
+            yield f"Held-out patients have trained: {sorted(leaked)}."
 
 
 class Run:
@@ -88,7 +93,8 @@ class Run:
         self._result = json.loads((out / "result.json").read_text())
         self._patients = {each.name: each for site in sites_of(study) for each in patients_of(study, site)}
         self._split = "validation" if study.task == "bundle" else "test"  # a bundle has no test
-        self._cases = {site["name"]: self._read_cases(site["name"]) for site in self._result["sites"]}
+        self._rows = {site["name"]: self._read_rows(site["name"]) for site in self._result["sites"]}
+        self._cases = {site: self._splits_at(site) for site in self._rows}
         self._warnings = [each for each in self._result["findings"] if each["severity"] != "note"]
         self._predictions = {}
 
@@ -98,11 +104,26 @@ class Run:
             return
         yield from self._quality_faults()
         yield from self._score_faults()
+        yield from self._case_faults()
         yield from self._blame_faults()
         yield from self._count_faults()
 
     def patients(self, split):
         return {name for cases in self._cases.values() for name in cases if cases[name] == split}
+
+    def held_out(self):
+        return self.patients("test") | self.patients("validation")
+
+    def course_faults(self):
+        """Yield a fault if the absences or the restart have not happened, because the study would then show nothing."""
+        rounds = settings_of(self.study)["rounds.count"]
+        absences = absences_of(self.study)
+        for site in self._result["sites"]:
+            attended = set(range(1, rounds + 1)).difference(absences.get(site["name"], ()))
+            if site["rounds"] != len(attended):
+                yield f"{site['name']} has trained in {site['rounds']} rounds instead of {len(attended)}."
+        if self.study.start in ("resumed", "extended") and self._result["attempt"] != 2:
+            yield "The run has not continued its first attempt."
 
     def quality(self):
         """Return the model's score on new patients; NaN if an output is not finite."""
@@ -111,17 +132,19 @@ class Run:
         predictions = models.predict(self.study, self._model_of(site), patients)
         return models.quality(self.study, predictions, patients) if np.isfinite(predictions).all() else np.nan
 
-    def _read_cases(self, site):
-        """Return the split of each patient in the table that a site keeps of its scored cases."""
-        if self.study.task == "bundle":
-            return {each.name: "validation" for each in patients_of(self.study, site)[1::5]}
+    def _read_rows(self, site):
+        """Return each patient's row in the table that a site keeps of its scored cases. A bundle has none."""
         table = self._out / "run/trainers" / site / "cases.csv"
         if not table.exists():
             return {}
         with table.open(encoding="utf-8-sig", newline="") as file:
-            rows = list(csv.DictReader(file))
-        # A pool puts a site before each name, and a site alone tests the others' patients as an external site.
-        return {re.search(r"[a-z]+\d+$", row["case"])[0]: row["split"].replace("external", "test") for row in rows}
+            return {_patient_of(row["case"]): row for row in csv.DictReader(file)}
+
+    def _splits_at(self, site):
+        if self.study.task == "bundle":
+            return {each.name: "validation" for each in patients_of(self.study, site)[1::5]}
+        # A site alone tests the others' patients as an external site.
+        return {name: row["split"].replace("external", "test") for name, row in self._rows[site].items()}
 
     def _model_of(self, site):
         """Return the folder of the model that a site uses, which has its own values of local layers."""
@@ -143,8 +166,8 @@ class Run:
             return
         least = least_quality(self.study)
         causes = () if self._baseline else [CAUSES[value] for value in self.study.values & CAUSES.keys()]
-        warned = " ".join(f"{each['message']} {each['remedy']}" for each in self._warnings)
-        if quality < least and not any(cause in warned for cause in causes):
+        warned = "\n".join(f"{each['message']} {each['remedy']}" for each in self._warnings)
+        if quality < least and not any(re.search(cause, warned) for cause in causes):
             yield f"The model scores {quality:.3f} instead of at least {least:.3f}, and no warning names the cause."
 
     def _scored(self, sites):
@@ -158,7 +181,7 @@ class Run:
             predictions += self._predictions.get(site, [])
         return patients, predictions
 
-    def _true_score(self, sites, label=""):
+    def _true_score(self, sites, label="", *, counts_false_positives=True):
         patients, predictions = self._scored(sites)
         if self.study.classifies:
             return models.auc(predictions, patients)
@@ -166,7 +189,8 @@ class Run:
         for predicted, patient in zip(predictions, patients, strict=True):
             own = [models.dice(predicted, patient, each) for each in ([label] if label else LABELS)]
             # The researcher's programs score only ill patients.
-            if not np.isnan(own).all() and (patient.is_ill or self.study.is_built_in):
+            counts = patient.is_ill or (self.study.is_built_in and counts_false_positives)
+            if counts and not np.isnan(own).all():
                 scores.append(np.nanmean(own))
         return np.mean(scores)
 
@@ -176,41 +200,102 @@ class Run:
         released = sorted({each["site"] for each in scores} - {""})
         reported = []
         for score in scores:
-            if score["metric"] in ("auc", "dice") and score["statistic"] in ("mean", "pooled"):
+            if score["metric"] in ("auc", "dice") and score["statistic"] in _AVERAGES:
                 sites = [site for site in released if site not in score["meanWithout"]]
                 reported.append((score, [score["site"]] if score["site"] else sites))
         return reported
 
     def _score_faults(self):
         for score, sites in self._reported_scores():
-            true = self._true_score(sites, "" if self.study.classifies else score["label"])
+            label = "" if self.study.classifies else score["label"]
+            if score["statistic"] == "mean of sites":
+                true = np.mean([self._true_score([site], label) for site in sites])
+            else:
+                true = self._true_score(sites, label)
             if not abs(score["value"] - true) <= _ROUNDING + (score["binningError"] or 0):
                 name = f"{score['metric']} {score['label']}".strip()
                 yield f"The {name} of {sites} is reported as {score['value']:.3f}, but the model has {true:.3f}."
 
+    def _case_faults(self):
+        """Yield the test patients whose row at their site is not that of the delivered model.
+
+        Those rows are exact even if the released scores are withheld or noisy. They also tell two classifiers apart
+        that both have an AUC of 1.
+        """
+        if not self.patients(self._split):
+            yield "No patient was scored."
+        if self.study.task == "bundle":
+            return
+        for site, rows in self._rows.items():
+            for patient, predicted in zip(*self._scored([site]), strict=True):
+                row = rows[patient.name]
+                if self.study.classifies:
+                    listed, true = row.get("probability_ill") or row["probability_1"], predicted
+                elif patient.is_ill:
+                    listed, true = row["dice"], np.mean([models.dice(predicted, patient, each) for each in LABELS])
+                else:
+                    continue
+                if not abs(float(listed) - true) <= _ROUNDING:
+                    yield f"{site} lists {float(listed):.3f} for {patient.name}, but the model gives {true:.3f}."
+
     def headline_faults(self, printed):
         """Yield a fault if the terminal's last headline is not the overall score, which `faults` has verified."""
-        overall = [score["value"] for score, _ in self._reported_scores() if not score["site"]]
-        headlines = [float(value) for value in _HEADLINE.findall(printed)]
-        if overall and not (headlines and np.isclose(overall, headlines[-1], atol=_ROUNDING).any()):
+        metric = "auc" if self.study.classifies else "dice"
+        overall = []
+        for score in self._result["scores"]:
+            if (score["split"], score["site"], score["metric"], score["label"]) == (self._split, "", metric, ""):
+                if score["statistic"] in _AVERAGES:
+                    overall.append(f"{score['value']:.3f}")
+        headlines = re.findall(rf"^{self._split} {metric} (\d\.\d+)", printed, re.MULTILINE | re.IGNORECASE)
+        if headlines[-1:] != overall:
             yield f"The terminal shows {headlines}, but the result has {overall}."
+
+    def row_faults(self, printed):
+        """Yield a fault if this training's row in a comparison's table is not the score of its model."""
+        name = self._baseline or "federated"
+        true = self._true_score(self._cases, counts_false_positives=False) if self._has_ill_test_patient() else None
+        rows = [float(value) for value in re.findall(rf"^{name} +(\d\.\d+)", printed, re.MULTILINE)]
+        if true is not None and not (rows and abs(rows[-1] - true) <= _ROUNDING):
+            yield f"The comparison shows {rows}, but the model has {true:.3f}."
+
+    def _has_ill_test_patient(self):
+        return any(self._patients[name].is_ill for name in self.patients("test"))
 
     def _blame_faults(self):
         for warning in self._warnings:
-            if (warning["code"], self.study.hospitals) == ("LabelValuesDiffer", "renumbered"):
-                continue  # which is so
-            blames_labels = "correct the labels" in warning["remedy"]
-            if blames_labels or warning["code"] in _BLAMING:
+            blames_labels = "correct the labels" in warning["remedy"] or warning["remedy"].startswith(
+                "Check the labels"
+            )
+            if blames_labels or (warning["code"] in _BLAMING and not self._is_true(warning["code"])):
                 yield f"{warning['code']} blames the data: {warning['message']} {warning['remedy']}"
 
+    def _is_true(self, code):
+        """Return whether a warning about the data only states how this study's hospitals were made."""
+        if code == "LabelValuesDiffer":
+            return self.study.hospitals == "renumbered"
+        if code == "ClassesDiffer":
+            # A site withholds the name of a class with too few patients.
+            return self.study.hospitals == "small" or self.study.findings != "all"
+        if code == "ClassTiny":
+            ill = [self._patients[name].is_ill for site in self._cases for name in self._training_patients(site)]
+            return min(ill.count(True), ill.count(False)) < _TINY_CLASS
+        return False
+
+    def _training_patients(self, site):
+        """Return the patients of a site who have neither opted out nor are held out."""
+        own = {name for name in self._patients if site == "pooled" or name.startswith(site)}
+        return own - self.held_out()
+
     def _count_faults(self):
-        """Yield the sites whose updates count more patients than are left beside the held-out ones."""
-        records = [json.loads(line) for line in (self._out / "metrics.jsonl").read_text().splitlines()]
-        most = Counter()
-        for record in records:
-            most[record["site"]] = max(most[record["site"]], record["samples"])
-        held_out = self.patients("test") | self.patients("validation")
-        for site, samples in most.items():
-            own = {name for name in self._patients if site == "pooled" or name.startswith(site)}
-            if samples > len(own - held_out):
-                yield f"{site} has trained on {samples} patients, but only {len(own - held_out)} are not held out."
+        """Yield the sites whose updates count other patients than are left beside the held-out ones.
+
+        The count is read at the site, because secure aggregation hides it from the hub.
+        """
+        for site in self._cases:
+            updates = (self._out / "run/trainers" / site).glob("*/updates/*.pb")
+            samples = max((pb.UpdateHeader.FromString(file.read_bytes()).samples for file in updates), default=0)
+            expected = len(self._training_patients(site))
+            # The table of a site that has left can lack validation patients, who then seem not to be held out.
+            has_left = site in absences_of(self.study) and self.study.attendance in ("departure", "turbulent")
+            if samples > expected or (samples < expected and not has_left):
+                yield f"{site} has trained on {samples} patients, but {expected} are not held out."

@@ -41,13 +41,14 @@ _RECIPE = (
     *("training.[!n]*", "evaluation.every", "evaluation.early", *_CLASS_SHARES),
 )
 MAY_DIFFER = {
-    # Without validation scores, a linear head fits one penalty instead of choosing among several.
-    "policy": ("data.fitSplit", "training.penalties", "rounds.count", *_CLASS_SHARES),
+    "policy": ("data.fitSplit", *_CLASS_SHARES),
     "secure": ("aggregation.secure", "training.weightCap"),
     "partial": ("privacy.filters*", "aggregation.serverLearningRate", "data.positiveShares.*", *_SCAN_STATISTICS),
     "noise": ("privacy.filters*", *_RECIPE),
     "private": ("evaluation.noise.*", "evaluation.metric", "evaluation.direction", "data.validationFraction", *_RECIPE),
 }
+_HEAD_WITHOUT_SCORES = ("training.penalties", "rounds.count")
+"""Without validation scores, a linear head fits one penalty instead of choosing among several."""
 ALSO_DIFFERS = {
     ("head-neck", "private"): ("training.normalization.*",),  # ε does not cover the statistics behind a CT window
     ("skin", "policy"): ("data.targets.0.classes",),  # no site has enough patients to name the class df
@@ -97,6 +98,8 @@ def plan(tmp_path_factory):
 def test_a_protection_changes_only_its_own_fields(plan, dataset, protection):
     plain, protected = plan(dataset, "open"), plan(dataset, protection)
     patterns = MAY_DIFFER[protection] + ALSO_DIFFERS.get((dataset, protection), ())
+    if DATASETS[dataset] and protection == "policy":
+        patterns += _HEAD_WITHOUT_SCORES
 
     unexpected = {}
     for path in plain.keys() | protected.keys():
