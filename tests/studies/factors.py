@@ -19,6 +19,8 @@ FACTORS = {
     "attendance": ("present", "late", "outages", "departure"),
     "start": ("new", "initial", "resumed", "extended", "compared"),
 }
+UNBOUNDED = frozenset({"tenth", "noise", "private"})
+"""With these values, a study can get no useful bound on its quality. So all other pairs also meet without them."""
 ARRAY = Path(__file__).with_name("studies.csv")
 
 
@@ -121,19 +123,28 @@ def _excluding(refused):
     return {"operator": "or", "conditions": conditions}
 
 
-def write_array():
-    """Complete the stored array with as few studies as some tries find. Those that are still allowed stay."""
-    factors = {factor: list(values) for factor, values in FACTORS.items()}
-    constraints = [_excluding(refused) for refused in REFUSED]
+def _completed(studies, without):
+    """Return the studies, and as few more as some tries find, so that all pairs meet `without` these values."""
+    factors = {factor: [value for value in values if value not in without] for factor, values in FACTORS.items()}
+    constraints = [_excluding(refused) for refused in REFUSED if without.isdisjoint(refused)]
     kept = []
-    for study in read_array():
-        if study.values <= set().union(*FACTORS.values()) and not is_refused(study.values):
+    for study in studies:
+        if without.isdisjoint(study.values):
             kept.append({factor: getattr(study, factor) for factor in FACTORS})
     arrays = [covertable.make(factors, constraints=constraints, presets=kept, salt=str(salt)) for salt in range(10)]
+    return {*studies, *(Study(**row) for row in min(arrays, key=len))}
+
+
+def write_array():
+    """Complete the stored array. The studies that are still allowed stay."""
+    offered = set().union(*FACTORS.values())
+    studies = [study for study in read_array() if study.values <= offered and not is_refused(study.values)]
+    for without in (UNBOUNDED, frozenset()):
+        studies = _completed(sorted(studies, key=str), without)
     with ARRAY.open("w", newline="") as file:
-        writer = csv.DictWriter(file, FACTORS, lineterminator="\n")
-        writer.writeheader()
-        writer.writerows(sorted(min(arrays, key=len), key=lambda row: [row[factor] for factor in FACTORS]))
+        writer = csv.writer(file, lineterminator="\n")
+        writer.writerow(FACTORS)
+        writer.writerows(sorted([getattr(study, factor) for factor in FACTORS] for study in studies))
 
 
 if __name__ == "__main__":

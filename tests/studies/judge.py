@@ -20,6 +20,7 @@ CAUSES = {
     "partial": r"The cause may be partial sharing|learn little, because filtering with percentile",
     "fedadam": r"FedAdam moved it by|The cause may be .*steps of FedAdam",
     "clipping": r"NormClippedMean moved it by|The cause may be .*steps of NormClippedMean",
+    "healthy": r"may miss findings, because no mask at south has one",
 }
 """The values that may cost a model its quality, each with the pattern of a warning that names it as the cause.
 
@@ -34,7 +35,7 @@ _ROUNDING = 0.005
 def faults_of(study, folder):
     """Return a sentence for everything that is wrong with the study that has run in `folder`."""
     printed = (folder / "printed.txt").read_text()
-    if (folder / "exit-code").read_text() != "0":
+    if (folder / "exit-code").read_text() != "0" and not _rightly_has_no_score(study, folder, printed):
         return [f"It has not completed:\n{printed[-2000:]}"]
     faults = list(_opt_out_faults(study, folder))
     if study.task == "bundle" and not (folder / "out/bundle/models/model.pt").exists():
@@ -52,6 +53,13 @@ def faults_of(study, folder):
         if baseline.patients("test") != federated.patients("test"):
             faults.append(f"{name} has other test patients than the federation.")
     return faults
+
+
+def _rightly_has_no_score(study, folder, printed):
+    """Return whether a comparison has failed only because `minCases` leaves no ill test patient, and says so."""
+    if not (study.classifies and study.values >= {"compared", "policy"}) or "There is no AUC" not in printed:
+        return False
+    return "minCases" in printed and not Run(study, _compared(study, folder, "federated")).has_ill_test_patient()
 
 
 def _compared(study, folder, name):
@@ -253,12 +261,12 @@ class Run:
     def row_faults(self, printed):
         """Yield a fault if this training's row in a comparison's table is not the score of its model."""
         name = self._baseline or "federated"
-        true = self._true_score(self._cases, counts_false_positives=False) if self._has_ill_test_patient() else None
+        true = self._true_score(self._cases, counts_false_positives=False) if self.has_ill_test_patient() else None
         rows = [float(value) for value in re.findall(rf"^{name} +(\d\.\d+)", printed, re.MULTILINE)]
         if true is not None and not (rows and abs(rows[-1] - true) <= _ROUNDING):
             yield f"The comparison shows {rows}, but the model has {true:.3f}."
 
-    def _has_ill_test_patient(self):
+    def has_ill_test_patient(self):
         return any(self._patients[name].is_ill for name in self.patients("test"))
 
     def _blame_faults(self):

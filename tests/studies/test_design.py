@@ -2,7 +2,8 @@
 
 from collections import Counter
 
-from tests.studies.factors import FIXED, allowed_pairs, is_refused, read_array
+import pytest
+from tests.studies.factors import FIXED, UNBOUNDED, allowed_pairs, is_refused, read_array
 from tests.studies.fields import UNVARIED
 from tests.studies.jobs import settings_of
 
@@ -29,10 +30,12 @@ def job_fields():
     return fields
 
 
-def test_every_allowed_pair_of_values_meets_in_a_study():
-    studies = read_array()
+@pytest.mark.parametrize("without", [frozenset(), UNBOUNDED], ids=["any study", "a study with a bound on its quality"])
+def test_every_allowed_pair_of_values_meets_in_a_study(without):
+    studies = [study for study in read_array() if without.isdisjoint(study.values)]
+    pairs = [pair for pair in allowed_pairs() if without.isdisjoint(pair)]
 
-    unmet = [pair for pair in allowed_pairs() if not any(study.values >= set(pair) for study in studies)]
+    unmet = [pair for pair in pairs if not any(study.values >= set(pair) for study in studies)]
 
     assert not unmet, REGENERATE
 
