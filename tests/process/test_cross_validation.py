@@ -90,7 +90,7 @@ def test_a_continued_run_is_paired_with_the_first_although_a_site_has_joined(tmp
     assert {each for each in cases_of(second, "test") if each[0] == "north"} == cases_of(first, "test")
     printed = fedward("report", first, second)
     assert "3 test patients, paired" in printed
-    assert "labels of 1 test case" in printed
+    assert "The data of 1 test case have changed" in printed
 
 
 @pytest.mark.thorough

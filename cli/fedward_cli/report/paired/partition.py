@@ -155,13 +155,14 @@ def _check_complete(runs: Sequence[FoldRun]) -> None:
 
 def _tested_once(runs: Sequence[FoldRun]) -> dict[CaseKey, ScoredCase]:
     cases: dict[CaseKey, ScoredCase] = {}
-    datasets = runs[0].datasets()
+    folders = {site: data.folder for site, data in runs[0].datasets().items()}
     for run in runs:
         own = {}
         for key, case in held_out_cases(run.folder.out, run.result).items():
             if case.split == "test":
-                # The data may have been moved between the folds.
-                own[CaseKey(datasets[case.site].folder, key.case)] = case
+                # The data may have been moved between the folds. A site alone also tests other sites' patients.
+                folder = folders.setdefault(case.site, key.data)
+                own[CaseKey(folder, key.case)] = case
         patients = {(key.data, case.patient) for key, case in cases.items()}
         if repeated := sum(key in cases or (key.data, case.patient) in patients for key, case in own.items()):
             raise NoPartitionError(

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import numpy as np
 import openpyxl
 import pytest
+from tests.file_modes import bound_by_modes
 from tests.unit.cli.importing.exports import LIVER, write_study
 from tests.unit.imaging.datasets.sites import noise, write
 from tests.unit.node.trainer.own_programs import bundle_lists, federation_at
@@ -147,8 +148,6 @@ def lfs_pointer(path):
 
 def no_permission(path):
     path.chmod(0)
-    if os.access(path, os.R_OK):
-        pytest.skip("root can read every file")
 
 
 def empty(path):
@@ -318,13 +317,15 @@ def test_a_damaged_declaration_changes_nothing_or_is_named(tmp_path, undamaged, 
     damage(root / file)
 
     for path in paths:
-        found = outcome(path, root, LAYOUTS[name])
+        with bound_by_modes():
+            found = outcome(path, root, LAYOUTS[name])
         if isinstance(found, Refusal):
             assert file in found.text, path.__name__
         else:
             assert found == undamaged(name, path)[1], path.__name__
-    if paths == PATHS and isinstance(outcome(program, root, LAYOUTS[name]), Refusal):
-        assert inspect(root).obstacle
+    with bound_by_modes():
+        if paths == PATHS and isinstance(outcome(program, root, LAYOUTS[name]), Refusal):
+            assert inspect(root).obstacle
 
 
 @pytest.mark.parametrize("name", [name for name in LAYOUTS if not re.search("exclusions|consent", name)])
