@@ -8,7 +8,7 @@ import numpy as np
 from tests.process.in_process import fedward
 from tests.studies import models
 from tests.studies.hospitals import LABELS, new_patients, patients_of, sites_of
-from tests.studies.jobs import absences_of, settings_of
+from tests.studies.jobs import MIN_CASES, absences_of, settings_of
 from tests.studies.running import BASELINES
 from tests.studies.tolerances import least_quality
 
@@ -21,10 +21,12 @@ CAUSES = {
     "fedadam": r"FedAdam moved it by|The cause may be .*steps of FedAdam",
     "clipping": r"NormClippedMean moved it by|The cause may be .*steps of NormClippedMean",
     "healthy": r"may miss findings, because no mask at south has one",
+    "three": r"by chance, because a class has only",
+    "departure": r"scored better at the other sites, but lacks this site",
 }
 """The values that may cost a model its quality, each with the pattern of a warning that names it as the cause.
 
-No absence is among them, because the hospitals' patients are alike.
+The hospitals' patients are alike, so an absence may cost only the rounds that a departure keeps from becoming final.
 """
 _BLAMING = {*Cause, *NoticeCode, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"}
 _TINY_CLASS = 10
@@ -230,7 +232,7 @@ class Run:
         Those rows are exact even if the released scores are withheld or noisy. They also tell two classifiers apart
         that both have an AUC of 1.
         """
-        if not self.patients(self._split):
+        if not self.patients(self._split) and not self._cannot_release_a_test():
             yield "No patient was scored."
         if self.study.task == "bundle":
             return
@@ -245,6 +247,13 @@ class Run:
                     continue
                 if not abs(float(listed) - true) <= _ROUNDING:
                     yield f"{site} lists {float(listed):.3f} for {patient.name}, but the model gives {true:.3f}."
+
+    def _cannot_release_a_test(self):
+        """Return whether `minCases` exceeds the test patients of a class at each site, and the run has warned of it."""
+        largest = max(len(patients_of(self.study, site)) for site in sites_of(self.study))
+        tested_of_a_class = largest * settings_of(self.study).get("data.testFraction", 0) / 2
+        is_too_few = self.study.classifies and self.study.protection == "policy" and tested_of_a_class < MIN_CASES
+        return is_too_few and any(warning["code"] == "NotEvaluated" for warning in self._warnings)
 
     def headline_faults(self, printed):
         """Yield a fault if the terminal's last headline is not the overall score, which `faults` has verified."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from fedward_cli.records import Finding, Problem, Result, scores_of
 from fedward_cli.records.findings import MODEL_NOT_FITTED, NOT_EVALUATED
+from fedward_cli.records.rounds import RoundRecord
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.reasons import UPDATE_REFUSED, Reason
+from fedward_protocol.scores.overall import is_gain, is_kept
 from fedward_protocol.text import listed
 
 _CHECK_THERE = "Check its scores there before you use it there, or train again with every site present."
@@ -17,6 +19,47 @@ def absence_findings(result: Result) -> Iterator[Finding]:
     """Yield one warning for the sites that the final model lacks, and one for the other sites that missed rounds."""
     yield from _unfitted(result)
     yield from _missed_rounds(result)
+
+
+def passed_over_findings(result: Result, records: Sequence[RoundRecord]) -> Iterator[Finding]:
+    """Yield a warning if a later model has scored better than the final one, and has lost by lacking a site."""
+    if result.model is None or result.model.sites is None:
+        return
+    scores = _scores_by_round(records, result.metric)
+    final = scores.get(result.model.round, {})
+    for number in sorted(scores, reverse=True):
+        if number <= result.model.round:
+            return
+        updated = {record.site for record in records if record.round == number and record.has_update}
+        lacking = tuple(site for site in result.model.sites.trained if site not in updated)
+        if lacking and scores[number].keys().isdisjoint(lacking) and _is_better(scores[number], final, result):
+            whom = "this site" if len(lacking) == 1 else "these sites"
+            yield Finding(
+                code="LaterModelPassedOver",
+                sites=lacking,
+                message=f"The model of round {number} scored better at the other sites, but lacks {whom}. So the "
+                f"final model is that of round {result.model.round}.",
+                remedy=f"Add rounds with {whom} present, or train again without {whom}.",
+            )
+            return
+
+
+def _scores_by_round(records: Iterable[RoundRecord], metric: str) -> dict[int, dict[str, float]]:
+    """Return the sites' validation scores of each round's model."""
+    scores: dict[int, dict[str, float]] = {}
+    for record in records:
+        mean = record.metrics.get(metric)
+        if mean is not None and mean.value is not None:
+            scores.setdefault(record.evaluated_round, {})[record.site] = mean.value
+    return scores
+
+
+def _is_better(later: Mapping[str, float], final: Mapping[str, float], result: Result) -> bool:
+    """Return whether the later model is better at some site that has scored both, and worse at none."""
+    sites = later.keys() & final.keys()
+    if not all(is_kept(later[site], final[site], result.direction) for site in sites):
+        return False
+    return any(is_gain(later[site], final[site], result.direction) for site in sites)
 
 
 def is_due_to_absence(problem: Problem, result: Result) -> bool:

@@ -13,6 +13,8 @@ from fedward_cli.records.findings import CLASS_TABLE, MODEL_NOT_FITTED, RESULT_O
 from fedward_cli.records.preparation import read_data_check
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.data import filters
+from fedward_cli.report.findings.absence import passed_over_findings
+from fedward_cli.report.findings.checkpoint_choice import choice_findings
 from fedward_cli.report.findings.course import course_findings
 from fedward_cli.report.findings.data_sets import data_findings
 from fedward_cli.report.findings.labels import label_findings
@@ -60,6 +62,8 @@ def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
         [
             *label_findings(result),
             *course_findings(result, out),
+            *passed_over_findings(result, records),
+            *choice_findings(result),
             *short_step_findings(result, out, records),
             *model_findings(board, result, applied, _unused_settings(out)),
             *protections(result, applied, records),

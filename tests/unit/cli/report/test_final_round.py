@@ -1,0 +1,64 @@
+"""A run says if its final model is an earlier one because of a departure, or perhaps by chance."""
+
+import pytest
+from tests.unit.cli import runs
+
+from fedward_cli.records import Mean, ModelRecord, Score
+from fedward_cli.records.rounds import RoundRecord
+from fedward_cli.report.findings import findings_of
+from fedward_protocol.model_sites import ModelSites
+
+SITES = ("north", "south", "west")
+
+
+def found(folder, code, result, records=()):
+    return [each for each in findings_of(result, runs.write(folder, result, records)) if each.code == code]
+
+
+def records_of(later, last_round_of_south):
+    """Return six rounds. Each site scores 0.5 up to the model of round 3, and then as in `later`."""
+    records = []
+    for number in range(1, 7):
+        for site in SITES:
+            if site != "south" or number <= last_round_of_south:
+                metrics = {"dice": Mean(sum=0.5 if number <= 4 else later[site], count=1)}
+                records.append(
+                    RoundRecord(round=number, site=site, samples=9, evaluated_round=number - 1, metrics=metrics)
+                )
+    return records
+
+
+@pytest.mark.parametrize(
+    ("later", "last_round_of_south", "direction", "is_named"),
+    [
+        ({"north": 0.9, "west": 0.5}, 4, "maximize", True),
+        ({"north": 0.9, "west": 0.4}, 4, "maximize", False),
+        ({"north": 0.5, "west": 0.5}, 4, "maximize", False),
+        ({"north": 0.9, "west": 0.9}, 4, "minimize", False),
+        ({"north": 0.9, "west": 0.9, "south": 0.1}, 6, "maximize", False),
+    ],
+)
+def test_a_better_model_that_lacks_a_site_is_named(tmp_path, later, last_round_of_south, direction, is_named):
+    model = ModelRecord(round=3, digest="cd" * 32, sites=ModelSites(trained=SITES))
+    result = runs.result(SITES, model=model, metric="dice", direction=direction)
+
+    findings = found(tmp_path, "LaterModelPassedOver", result, records_of(later, last_round_of_south))
+
+    assert [(each.sites, "round 5 scored" in each.message) for each in findings] == [(("south",), True)] * is_named
+
+
+@pytest.mark.parametrize(
+    ("final_round", "positives", "negatives", "is_named"),
+    [(3, 3, 50, True), (3, 50, 3, True), (3, 5, 50, False), (6, 3, 50, False)],
+)
+def test_an_earlier_round_that_few_patients_have_chosen_is_named(tmp_path, final_round, positives, negatives, is_named):
+    scores = (
+        Score(split="validation", metric="auc", value=0.9),
+        Score(split="validation", metric="sensitivity", value=1, patients=positives),
+        Score(split="validation", metric="specificity", value=1, patients=negatives),
+    )
+    result = runs.result(SITES, model=ModelRecord(round=final_round, digest="cd" * 32), metric="auc", scores=scores)
+
+    findings = found(tmp_path, "ChoiceUncertain", result)
+
+    assert ["only 3 validation patients" in each.message for each in findings] == [True] * is_named
