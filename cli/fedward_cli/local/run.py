@@ -167,7 +167,7 @@ def _review_data(
     """Show warnings about the sites' data and the job's privacy settings before a local run trains.
 
     The warnings about the data, and the data's label values, are stored in the run's folder. Return only the warnings
-    which say that noise or privacy filters may keep the model from learning much. `before` is the result of a run
+    which say that the model may not learn much, as under noise or privacy filters. `before` is the result of a run
     that has completed, whose record of the data that it has used stays.
     """
     review_findings(folder.out, job, plan, found, view.say_about_data, unused_sites(before, plan) if before else None)

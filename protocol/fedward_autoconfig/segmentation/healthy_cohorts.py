@@ -1,4 +1,4 @@
-"""Refuse a training in which nobody has a finding, and warn a researcher's own code of a site that has none."""
+"""Refuse a training in which nobody has a finding, and warn of a site without any where that can harm the model."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from fedward_protocol.plan import Data, Plan
 
 LabelCounts = Mapping[str, int | None]
 """How many cases of a site have each label that it draws; None where the site withholds that number."""
+_ENOUGH_ROUNDS = 20
+"""Beside a healthy site, the built-in segmentation lost up to 0.16 of its Dice in 6 rounds, and under 0.02 in 20."""
 
 
 def lack_of_findings(sites: Collection[str], statistics: Mapping[str, Statistics], data: Data) -> str:
@@ -41,17 +43,18 @@ def label_counts(site: Statistics) -> LabelCounts:
 
 
 def may_drift(plan: Plan) -> bool:
-    """Return whether a job averages models that a researcher's own code may have trained on masks."""
-    if plan.model.is_built_in or plan.data.targets or plan.data.is_unlabelled:
+    """Return whether a job averages models that are trained on masks, by its own code or in few rounds."""
+    if plan.data.targets or plan.data.is_unlabelled:
+        return False
+    if plan.model.is_built_in and plan.rounds.count >= _ENOUGH_ROUNDS:
         return False
     return plan.rounds.count > 0 and len(plan.training_sites) > 1
 
 
 def drift_warnings(plan: Plan, counts: Mapping[str, LabelCounts]) -> Iterator[Advice]:
-    """Yield a warning if a program or a bundle trains at a site whose masks show nothing.
+    """Yield a warning if a job that may drift trains at a site whose masks show nothing.
 
     Such a site's local steps lead to a model that marks nothing, and the average with it can lose half of its Dice.
-    The built-in segmentation keeps its quality in the same studies.
     """
     if not may_drift(plan):
         return

@@ -1,4 +1,4 @@
-"""A researcher's own code is warned of a training site whose masks show nothing, locally and at a hub."""
+"""A short job, a program or a bundle is warned of a training site whose masks show nothing, locally and at a hub."""
 
 import json
 
@@ -17,6 +17,8 @@ from fedward_operator.conditions import find
 from fedward_operator.site.sharing import published
 
 NOTHING = np.zeros((16, 16, 16), np.uint8)
+PROGRAM = {"script": {}}
+BUILT_IN = {"network": {"name": "SegResNet"}}
 
 
 def warnings_of(root, **options):
@@ -73,16 +75,16 @@ def test_a_site_that_only_tests_is_not_named(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("model", "cases", "is_named"),
-    [({"script": {}}, 0, True), ({"script": {}}, None, False), ({"network": {"name": "SegResNet"}}, 0, False)],
+    ("model", "rounds", "cases", "is_named"),
+    [(PROGRAM, 20, 0, True), (PROGRAM, 20, None, False), (BUILT_IN, 20, 0, False), (BUILT_IN, 6, 0, True)],
 )
-async def test_a_hub_names_the_site_from_its_shared_statistics(model, cases, is_named):
+async def test_a_hub_names_the_site_from_its_shared_statistics(model, rounds, cases, is_named):
     hub = Hub()
     for site in SITES:
         labels = [{"name": "tumour", "value": 1, "cases": cases if site == "east" else 50}]
         own = statistics().model_validate(statistics().model_dump(by_alias=True) | {"labels": labels})
         join(hub, site, json.loads(published(sharing(), {"brats": SharedDataset(name="brats", statistics=own)})))
-    await settle(hub, spec(model=model, image=f"trainer@sha256:{'0' * 64}"))
+    await settle(hub, spec(model=model, rounds={"count": rounds}, image=f"trainer@sha256:{'0' * 64}"))
     assert hub.api.status["sites"]
     warned = find(hub.api.status["conditions"], "SettingsChecked") or {"message": ""}
     assert ("no mask at east has one" in warned["message"]) is is_named
