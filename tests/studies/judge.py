@@ -22,7 +22,7 @@ CAUSES = {
     "clipping": r"NormClippedMean moved it by|The cause may be .*steps of NormClippedMean",
     "healthy": r"may miss findings, because no mask at south has one",
     "three": r"by chance, because a class has only",
-    "departure": r"scored better at the other sites, but lacks this site",
+    "departure": r"scored better at .*, but lacks this site",
 }
 """The values that may cost a model its quality, each with the pattern of a warning that names it as the cause.
 

@@ -16,7 +16,9 @@ def count_labels(root: Path, data: Data, threads: int) -> dict[str, int]:
     with suppress(RefusedError):  # the trainer reports whatever concerns the program
         if dataset := open_if_known(root, data.with_known_format()):
             masks = [each.values for each in dataset.check(case_reader(dataset.channels, threads)).read]
-            known = [values for values in masks if values is not None]
+            # A program may give its own meaning to a value that the dataset has not declared.
+            declared = frozenset({0}).union(*dataset.folder.labels.values())
+            known = [values for values in masks if values is not None and values <= declared]
             counts = {}
             for name, values in dataset.folder.labels.items():
                 found = sum(not values.isdisjoint(mask) for mask in known)

@@ -23,25 +23,32 @@ def absence_findings(result: Result) -> Iterator[Finding]:
 
 def passed_over_findings(result: Result, records: Sequence[RoundRecord]) -> Iterator[Finding]:
     """Yield a warning if a later model has scored better than the final one, and has lost by lacking a site."""
-    if result.model is None or result.model.sites is None:
+    if result.model is None:
         return
     scores = _scores_by_round(records, result.metric)
     final = scores.get(result.model.round, {})
     for number in sorted(scores, reverse=True):
         if number <= result.model.round:
             return
-        updated = {record.site for record in records if record.round == number and record.has_update}
-        lacking = tuple(site for site in result.model.sites.trained if site not in updated)
-        if lacking and scores[number].keys().isdisjoint(lacking) and _is_better(scores[number], final, result):
+        lacking = sites_lacking_in(number, result, records)
+        gaining = _gaining_sites(scores[number], final, result)
+        if lacking and gaining and scores[number].keys().isdisjoint(lacking):
             whom = "this site" if len(lacking) == 1 else "these sites"
             yield Finding(
                 code="LaterModelPassedOver",
                 sites=lacking,
-                message=f"The model of round {number} scored better at the other sites, but lacks {whom}. So the "
+                message=f"The model of round {number} scored better at {listed(gaining)}, but lacks {whom}. The "
                 f"final model is that of round {result.model.round}.",
                 remedy=f"Add rounds with {whom} present, or train again without {whom}.",
             )
             return
+
+
+def sites_lacking_in(number: int, result: Result, records: Iterable[RoundRecord]) -> tuple[str, ...]:
+    """Return the final model's sites that sent no update in another round; none if the run has not recorded them."""
+    trained = result.model.sites.trained if result.model and result.model.sites else ()
+    updated = {record.site for record in records if record.round == number and record.has_update}
+    return tuple(site for site in trained if site not in updated)
 
 
 def _scores_by_round(records: Iterable[RoundRecord], metric: str) -> dict[int, dict[str, float]]:
@@ -54,12 +61,12 @@ def _scores_by_round(records: Iterable[RoundRecord], metric: str) -> dict[int, d
     return scores
 
 
-def _is_better(later: Mapping[str, float], final: Mapping[str, float], result: Result) -> bool:
-    """Return whether the later model is better at some site that has scored both, and worse at none."""
-    sites = later.keys() & final.keys()
+def _gaining_sites(later: Mapping[str, float], final: Mapping[str, float], result: Result) -> list[str]:
+    """Return the sites at which the later model is better; none if it is worse at any site that has scored both."""
+    sites = sorted(later.keys() & final.keys())
     if not all(is_kept(later[site], final[site], result.direction) for site in sites):
-        return False
-    return any(is_gain(later[site], final[site], result.direction) for site in sites)
+        return []
+    return [site for site in sites if is_gain(later[site], final[site], result.direction)]
 
 
 def is_due_to_absence(problem: Problem, result: Result) -> bool:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from fedward_cli.records import Finding, Result, scores_of
+from fedward_cli.records.rounds import RoundRecord
+from fedward_cli.report.findings.absence import sites_lacking_in
 from fedward_cli.report.wording import plural
 from fedward_protocol.plan.evaluation import AUC
 
@@ -12,10 +14,15 @@ _FEWEST_OF_A_CLASS = 5
 """With fewer patients in a class, a single one of them can move the AUC by a quarter or more."""
 
 
-def choice_findings(result: Result) -> Iterator[Finding]:
-    """Yield a warning if an AUC that rests on a few patients has preferred an earlier model to the last one."""
-    if result.metric != AUC or result.model is None or not 0 < result.model.round < result.rounds_done:
+def choice_findings(result: Result, records: Sequence[RoundRecord]) -> Iterator[Finding]:
+    """Yield a warning if an AUC that rests on a few patients has preferred an earlier model to a later one."""
+    if result.metric != AUC or result.model is None or result.model.round == 0:
         return
+    later = {
+        record.evaluated_round for record in records if record.metrics and record.evaluated_round > result.model.round
+    }
+    if all(sites_lacking_in(number, result, records) for number in later):
+        return  # no later model has competed on equal terms
     counts = []
     for score in scores_of(result):
         is_exact_overall = score.split == "validation" and not score.site and not score.has_noise

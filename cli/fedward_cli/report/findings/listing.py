@@ -63,7 +63,7 @@ def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
             *label_findings(result),
             *course_findings(result, out),
             *passed_over_findings(result, records),
-            *choice_findings(result),
+            *choice_findings(result, records),
             *short_step_findings(result, out, records),
             *model_findings(board, result, applied, _unused_settings(out)),
             *protections(result, applied, records),

@@ -62,6 +62,11 @@ def test_a_mask_that_cannot_be_read_may_have_a_finding(tmp_path):
     assert not warnings_of(tmp_path)
 
 
+def test_a_value_that_is_not_declared_may_be_a_finding(tmp_path):
+    sites.site(tmp_path / "south", mask=(sites.liver() > 0) * np.uint8(7))
+    assert not warnings_of(tmp_path)
+
+
 def test_only_the_labels_that_the_job_trains_count(tmp_path):
     sites.site(tmp_path / "south", mask=sites.liver(tumour=1))
     assert not warnings_of(tmp_path)

@@ -44,21 +44,26 @@ def test_a_better_model_that_lacks_a_site_is_named(tmp_path, later, last_round_o
 
     findings = found(tmp_path, "LaterModelPassedOver", result, records_of(later, last_round_of_south))
 
-    assert [(each.sites, "round 5 scored" in each.message) for each in findings] == [(("south",), True)] * is_named
+    assert [(each.sites, "round 5 scored better at north, but" in each.message) for each in findings] == [
+        (("south",), True)
+    ] * is_named
 
 
 @pytest.mark.parametrize(
-    ("final_round", "positives", "negatives", "is_named"),
-    [(3, 3, 50, True), (3, 50, 3, True), (3, 5, 50, False), (6, 3, 50, False)],
+    ("final_round", "positives", "negatives", "last_round_of_south", "is_named"),
+    [(3, 3, 50, 6, True), (3, 50, 3, 6, True), (3, 5, 50, 6, False), (6, 3, 50, 6, False), (3, 3, 50, 3, False)],
 )
-def test_an_earlier_round_that_few_patients_have_chosen_is_named(tmp_path, final_round, positives, negatives, is_named):
+def test_an_earlier_round_that_few_patients_have_chosen_is_named(
+    tmp_path, final_round, positives, negatives, last_round_of_south, is_named
+):
     scores = (
         Score(split="validation", metric="auc", value=0.9),
         Score(split="validation", metric="sensitivity", value=1, patients=positives),
         Score(split="validation", metric="specificity", value=1, patients=negatives),
     )
-    result = runs.result(SITES, model=ModelRecord(round=final_round, digest="cd" * 32), metric="auc", scores=scores)
+    model = ModelRecord(round=final_round, digest="cd" * 32, sites=ModelSites(trained=SITES))
+    result = runs.result(SITES, model=model, metric="auc", scores=scores)
 
-    findings = found(tmp_path, "ChoiceUncertain", result)
+    findings = found(tmp_path, "ChoiceUncertain", result, records_of(dict.fromkeys(SITES, 0.4), last_round_of_south))
 
     assert ["only 3 validation patients" in each.message for each in findings] == [True] * is_named
