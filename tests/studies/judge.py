@@ -58,7 +58,7 @@ def faults_of(study, folder):
 
 
 def _rightly_has_no_score(study, folder, printed):
-    """Return whether a comparison has failed only because `minCases` leaves no ill test patient, and says so."""
+    """Return whether a comparison has failed only because `minCases` leaves no ill test patient, and reports it."""
     if not (study.classifies and study.values >= {"compared", "policy"}) or "There is no AUC" not in printed:
         return False
     return "minCases" in printed and not Run(study, _compared(study, folder, "federated")).has_ill_test_patient()

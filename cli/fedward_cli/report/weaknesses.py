@@ -78,7 +78,7 @@ def _false_positives(board: list[SplitScores], result: Result, filters: Filters)
     if result.rounds_planned:
         remedy += " More healthy scans in the training, or more rounds, can also help."
     if result.rounds_planned and (cause := _known_cause(result, filters)):
-        # Noise or short steps make a model mark healthy scans, which says nothing about the ground truth.
+        # Noise or short steps make a model mark healthy scans, which is no evidence against the ground truth.
         remedy = f"{cause} {remedy}"
     yield Finding(code="FalsePositivesFrequent", message=" ".join(found.values()), remedy=remedy)
 

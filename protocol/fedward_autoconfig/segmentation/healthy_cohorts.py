@@ -1,13 +1,12 @@
-"""Refuse a training in which nobody has a finding, and warn of a site without any where that can harm the model."""
+"""Refuse a training without any finding, and warn if a single site without findings can harm the model."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
-from fedward_autoconfig.segmentation.resolution import trained_labels
+from fedward_autoconfig.segmentation.resolution import trained_labels, trained_names
 from fedward_autoconfig.spec.draft import show_names
 from fedward_protocol.advice import Advice
-from fedward_protocol.datasets.label_values import matching_labels
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Plan
 
@@ -73,7 +72,5 @@ def drift_warnings(plan: Plan, counts: Mapping[str, LabelCounts]) -> Iterator[Ad
 
 
 def _shows_nothing(counts: LabelCounts, data: Data) -> bool:
-    trained = set(counts) - {"ignore"}
-    if data.regions:
-        trained = matching_labels([name for labels in data.regions.values() for name in labels], trained)
+    trained = trained_names(data.regions, set(counts)) - {"ignore"}
     return bool(trained) and all(counts[name] == 0 for name in trained)

@@ -50,15 +50,19 @@ class Grid:
 
 
 def trained_labels(regions: Regions | None, site: Statistics) -> Iterator[LabelStatistics]:
-    """Yield the statistics of a site's labels that belong to one of the job's `regions`.
+    """Yield the statistics of a site's labels that are among `trained_names`."""
+    wanted = trained_names(regions, {label.name for label in site.labels})
+    return (label for label in site.labels if label.name in wanted)
 
-    If `regions` is None, as in a job with the BraTS defaults, all labels are yielded.
+
+def trained_names(regions: Regions | None, declared: set[str]) -> set[str]:
+    """Return the declared labels that belong to one of the job's `regions`.
+
+    If `regions` is None, as in a job with the BraTS defaults, these are all of them.
     """
     if regions is None:
-        return iter(site.labels)
-    names = [name for labels in regions.values() for name in labels]
-    wanted = matching_labels(names, {label.name for label in site.labels})
-    return (label for label in site.labels if label.name in wanted)
+        return declared
+    return matching_labels([name for labels in regions.values() for name in labels], declared)
 
 
 def withheld_labels(draft: Draft, pool: CombinedStatistics) -> list[str]:

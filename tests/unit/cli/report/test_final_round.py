@@ -1,4 +1,4 @@
-"""A run says if its final model is an earlier one because of a departure, or perhaps by chance."""
+"""A run warns if its final model is an earlier one because of a departure, or perhaps by chance."""
 
 import pytest
 from tests.unit.cli import runs
