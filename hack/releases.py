@@ -25,6 +25,7 @@ VERSIONS = {
     "0.9.0": "dc61f5e2",
     "0.10.0": "7d59fea8",
     "0.11.0": "b59c76b6",
+    "0.12.0": "1350db6f",
 }
 """The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())
