@@ -19,7 +19,7 @@ from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 
 pytest_plugins = ["tests.brief", "tests.kept", "tests.properties", "tests.timing", "tests.stages"]
 # A failed assertion in a factory then shows its values, as one in a test does.
-pytest.register_assert_rewrite("tests.cluster", "tests.e2e", "tests.process", "tests.unit")
+pytest.register_assert_rewrite("tests.cluster", "tests.e2e", "tests.process", "tests.stored", "tests.unit")
 
 STARTUP = Path(__file__).with_name("startup")
 if str(STARTUP) not in os.environ.get("PYTHONPATH", ""):  # a worker has inherited it
