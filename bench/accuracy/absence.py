@@ -205,8 +205,8 @@ class Study(ABC):
 
         def made(state: JobState, number: int) -> JobState:
             model = events.Model(round=number, digest=b"", nbytes=0)
-            rules = {"compares_sites": compares_sites, "bounds_age": compares_sites}
-            return apply(state, events.ModelMade(at=0, model=model, seconds=0, shares={}, **rules))
+            rules = events.SELECTION_RULES if compares_sites else events.SelectionRules.OVERALL_SCORE
+            return apply(state, events.ModelMade(at=0, model=model, seconds=0, shares={}, rules=rules))
 
         state = apply(made(begin(self.plan), 0), events.TrainingStarted(at=0))
         history: History = ()

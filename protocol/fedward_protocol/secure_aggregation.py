@@ -133,8 +133,7 @@ def exponents(
     """Return for each tensor the exponent e of its fixed-point range: an update's values must lie within ±2^e.
 
     The ranges of an open round are computed again after a restart, also by a later release, so they must never change
-    without a new argument. `has_fine_ranges` is false for a round that version 0.8 or an earlier one has opened,
-    and `has_wide_biases` for one of version 0.9 or earlier.
+    without a new argument. The aggregator's journal records which of them a round has.
     """
     layout = model.layout.encoded("fp32")
     private = plan.training.differential_privacy if plan else None

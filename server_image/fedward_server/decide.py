@@ -279,10 +279,7 @@ def _decide_masking_step(state: JobState, masking: Masking, away: Mapping[str, f
     """Close a step of secure aggregation by the same rule as a round."""
     posted = {site: post.at for site, post in masking.posts.get(masking.step, {}).items()}
     verdict = close_round(_delivery(state, posted, away), state.plan.rounds, masking.opened_at, now)
-    # The flags mark this release's formats. Older journals lack them, and so replay as they ran.
-    closed = events.MaskingStepClosed(
-        at=now, step=masking.step, has_fine_ranges=True, has_wide_biases=True, sends_own_shares=True
-    )
+    closed = events.MaskingStepClosed(at=now, step=masking.step)
     return _act_on(verdict, closed, state)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import IntEnum
 from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
@@ -91,6 +92,37 @@ class Measure(Record):
     """The length to which the hospital's own filter has evidently shortened the update."""
 
 
+class MaskingRules(IntEnum):
+    """What the sites receive in a round of secure aggregation. Each version includes the changes before it.
+
+    Gateways refuse a step whose contents change, so a round keeps its rules through an upgrade.
+    """
+
+    COARSE_RANGES = 1
+    FINE_RANGES = 2
+    """The statistics of normalised intensities have narrower fixed-point ranges."""
+    WIDE_BIASES = 3
+    """Biases have wider ranges."""
+    OWN_SHARES = 4
+    """Each site gets only the key shares that are encrypted for it."""
+
+
+class SelectionRules(IntEnum):
+    """How models are compared. A journal replays by the rules that it records, and so keeps its choice."""
+
+    OVERALL_SCORE = 1
+    """The mean score alone decides."""
+    SITES = 2
+    """A model that lacks fewer sites wins, at any age."""
+    BOUNDED_AGE = 3
+    """A model needs half of the rounds to win by its sites."""
+
+
+MASKING_RULES = max(MaskingRules)
+SELECTION_RULES = max(SelectionRules)
+"""The rules that new events record."""
+
+
 class Event(Record):
     """An event at a Unix time in seconds."""
 
@@ -159,12 +191,7 @@ class MaskingStepClosed(Event):
 
     kind: Literal["MaskingStepClosed"] = "MaskingStepClosed"
     step: int
-    has_fine_ranges: bool = False
-    """Whether an aggregator of version 0.9 or later has closed the step, which selects the fixed-point ranges."""
-    has_wide_biases: bool = False
-    """The same for version 0.10 or later."""
-    sends_own_shares: bool = False
-    """Whether each site gets only the key shares that are encrypted for it, as from version 0.11 on."""
+    rules: MaskingRules = MASKING_RULES
 
 
 class UpdateArrived(Event):
@@ -187,7 +214,7 @@ class UpdateArrived(Event):
     nbytes_down: int = Field(0, exclude_if=lambda value: not value)
     """The bytes that the site downloaded for this round; 0 stands for one whole model."""
     norm: float | None = Field(None, exclude_if=lambda value: value is None)
-    """The L2 norm of the update over the trained, shared weights; None if it is masked, or in a journal before 0.6."""
+    """The L2 norm of the update over the trained, shared weights; None if it is masked, or was not measured."""
     whole_norm: float | None = Field(None, exclude_if=lambda value: value is None)
     """The L2 norm over all tensors, if the hospital's last filter bounds it and the update is not masked."""
 
@@ -213,11 +240,9 @@ class ModelMade(Event):
     """Each site's share in the aggregate; empty for the initial model."""
     measures: Mapping[str, Measure] = Field({}, exclude_if=lambda value: not value)
     is_fallback: bool = Field(False, exclude_if=lambda value: not value)
-    """Whether this model is final unless a score selects one. Releases up to 0.9 did not keep such a model."""
-    compares_sites: bool = Field(False, exclude_if=lambda value: not value)
-    """Whether models are from now on compared by their sites. Releases up to 0.10 compared only overall scores."""
-    bounds_age: bool = Field(False, exclude_if=lambda value: not value)
-    """Whether a model from now on needs half of the rounds to win by its sites. Release 0.11 had no such bound."""
+    """Whether this model is final unless a score selects one."""
+    rules: SelectionRules = SELECTION_RULES
+    """The rules by which models are compared from now on."""
 
 
 class BudgetsSpent(Event):

@@ -71,7 +71,7 @@ class Job:
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
         self._aliases: Sequence[str] | None = None
-        self._exponents: tuple[tuple[int, bool, bool] | None, Sequence[int]] = (None, ())
+        self._exponents: tuple[tuple[int, events.MaskingRules] | None, Sequence[int]] = (None, ())
 
     @property
     def plan(self) -> Plan:
@@ -107,7 +107,7 @@ class Job:
         model = self.state.latest
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
-        key = (model.round, masking.has_fine_ranges, masking.has_wide_biases)
+        key = (model.round, masking.rules)
         if self._exponents[0] != key:
             path = self.models.path(model.round)
             ranges = await asyncio.to_thread(lambda: masking.exponents(TensorFile(path), self.plan))
@@ -226,7 +226,7 @@ class Job:
         seconds = self.clock.now() - started
         event = partial(events.ModelMade, model=model, seconds=seconds, shares=made.shares, measures=made.measures)
         is_fallback = closed.round == fallback_round(self.plan)
-        await self.record(lambda _, now: event(at=now, is_fallback=is_fallback, compares_sites=True, bounds_age=True))
+        await self.record(lambda _, now: event(at=now, is_fallback=is_fallback))
         for site, measure in made.measures.items():
             if measure.is_refused:
                 log.warning("update refused", extra={"site": site, "round": closed.round, "norm": measure.norm})

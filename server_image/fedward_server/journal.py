@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -14,10 +15,11 @@ from pydantic import ValidationError
 
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_server import events
+from fedward_server.migrations import current_event
 
 T = TypeVar("T")
 
-SCHEMA_VERSION = 1
+SCHEMA_VERSION = 2
 LOCK_WAIT_S = 20.0
 """How long a new process waits for the previous one to close the journal."""
 _ALL = -1
@@ -115,7 +117,7 @@ class Journal:
     def _read(self, after: int, most: int = _ALL) -> tuple[int, list[events.AnyEvent]]:
         query = "SELECT number, event FROM events WHERE number > ? ORDER BY number LIMIT ?"
         found = list(self._connection.execute(query, (after, most)))
-        return (found[-1][0] if found else after), [events.from_json(text) for _, text in found]
+        return (found[-1][0] if found else after), [events.from_json(current_event(text)) for _, text in found]
 
 
 def read_events(path: Path) -> Iterator[events.AnyEvent]:
@@ -127,7 +129,7 @@ def read_events(path: Path) -> Iterator[events.AnyEvent]:
     with _explained(path), closing(sqlite3.connect(path, isolation_level=None)) as connection:
         if _check_schema(connection, path):
             for (text,) in connection.execute("SELECT event FROM events ORDER BY number"):
-                yield events.from_json(text)
+                yield events.from_json(current_event(text))
 
 
 def _check_schema(connection: sqlite3.Connection, path: Path) -> int:
@@ -145,8 +147,14 @@ def _explained(path: Path) -> Iterator[None]:
         yield
     except sqlite3.OperationalError as error:
         raise JournalError(f"{path}: {error}") from error
-    except (sqlite3.DatabaseError, ValidationError) as error:
-        if isinstance(error, ValidationError) and error.errors()[0]["type"] in ("union_tag_invalid", "extra_forbidden"):
+    except (sqlite3.DatabaseError, json.JSONDecodeError, ValidationError) as error:
+        if isinstance(error, ValidationError) and _is_of_newer_release(error):
             raise JournalError(f"{path} has events of a newer release; upgrade Fedward") from error
         what = str(error).partition("\n")[0]
         raise JournalError(f"{path} is damaged ({what}); restore it, or start the job anew") from error
+
+
+def _is_of_newer_release(error: ValidationError) -> bool:
+    """Return whether an event has an unknown kind, an unknown field or unknown rules."""
+    first = error.errors()[0]
+    return first["type"] in ("union_tag_invalid", "extra_forbidden") or first["loc"][-1:] == ("rules",)

@@ -285,7 +285,7 @@ def masking_step(
     posts = masking.received(masking.step - 1)
     if masking.step == Step.CHECK_CONSISTENCY and state.closed is not None:
         posts = dict(state.closed.counted)
-    if masking.step == Step.MASK and masking.sends_own_shares:
+    if masking.step == Step.MASK and masking.rules >= events.MaskingRules.OWN_SHARES:
         # A gateway checks that its own post is unchanged.
         posts = {sender: post if sender == site else _share_for(site, post) for sender, post in posts.items()}
     open_step = cast("pb.MaskingStep.Step.ValueType", masking.step)

@@ -14,6 +14,7 @@ from fedward_protocol.probes import write_termination_message
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_server.events import Model
+from fedward_server.migrations import rename_moments
 from fedward_server.patches import Patches
 
 
@@ -24,8 +25,7 @@ class Models:
         self._root = root
         self.patches = Patches(root.with_name(f"{root.name}-patches"))
         root.mkdir(parents=True, exist_ok=True)
-        for path in root.glob("*.momentum.safetensors"):  # the first release's name for FedAvgM's only moment
-            path.replace(path.with_name(path.name.replace(".momentum.", ".moment1.")))
+        rename_moments(root)
 
     def path(self, round_number: int) -> Path:
         """Return the file of the model into which `round_number` rounds are aggregated."""

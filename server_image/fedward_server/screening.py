@@ -53,8 +53,8 @@ def screen(
     """Return by site the L2 norm of its update and the expected norm, and mark vastly larger updates as refused.
 
     Args:
-        updates: the round's updates, in any order. Masked ones, and those that an earlier release has received, have
-            no norm, and are missing from the result.
+        updates: the round's updates, in any order. Those without a norm, such as masked ones, are missing from the
+            result.
         conducts: each site's history of updates, from which its usual norm is taken.
         plan: the job's plan.
         model_norm: returns the norm of the round's model. It is called only if an update is suspect.

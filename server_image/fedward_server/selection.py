@@ -143,8 +143,8 @@ class Terms:
         present: The sites that a model should not lack.
         revoked: The sites whose scores no longer count.
         rounds: The number of rounds so far, which bounds the age of a model that wins by its sites.
-        unavoidable: How many of the present sites every recent model has forgotten. Release 0.11 had this allowance
-            instead of the bound, so it is 0 except in that release's journals.
+        unavoidable: How many of the present sites every recent model has forgotten. Only
+            `SelectionRules.SITES` has this allowance, instead of the bound.
     """
 
     plan: Plan
@@ -265,19 +265,17 @@ class Selection:
     """The models that can still become a job's final model.
 
     Attributes:
-        compares_sites: False while the journal is that of a release before 0.11, which compared only overall scores.
+        rules: The rules that the journal has recorded with its latest model.
         recently_forgotten: Each set of sites that a model of the later half of the rounds so far has forgotten, with
-            the round of the last such model. Only the journals of release 0.11 need it.
+            the round of the last such model. Only `SelectionRules.SITES` needs it.
         finalist: The latest model that no earlier one beats by its sites. The last validation takes it.
         fallback: The model that is final if no score selects one. Without it, the finalist is.
         best: The best of the validated models.
         reserve: The best validated model with other sites than `best`. It takes over if a site lapses or returns.
         without_gain: The number of consecutive validations that have brought no gain on equal terms.
-        bounds_age: False while the journal is that of a release before 0.12, in which a model of any age could win by
-            its sites.
     """
 
-    compares_sites: bool = False
+    rules: events.SelectionRules = events.SELECTION_RULES
     attendance: Mapping[str, Attendance] = field(default_factory=dict)
     recently_forgotten: Mapping[frozenset[str], int] = field(default_factory=dict)
     latest: Candidate | None = None
@@ -286,7 +284,11 @@ class Selection:
     best: Candidate | None = None
     reserve: Candidate | None = None
     without_gain: int = 0
-    bounds_age: bool = False
+
+    @property
+    def compares_sites(self) -> bool:
+        """Whether a model's sites count, and not only its overall score."""
+        return self.rules >= events.SelectionRules.SITES
 
     @property
     def chosen(self) -> Candidate | None:
@@ -363,7 +365,7 @@ class Selection:
         """Return the terms without the sites that have lapsed by this round."""
         lapsed = {site for site, attended in self.attendance.items() if attended.has_lapsed(number)}
         present = frozenset(self.attendance) - lapsed - revoked
-        if self.bounds_age:
+        if self.rules >= events.SelectionRules.BOUNDED_AGE:
             return Terms(plan, present, revoked, rounds=self.latest.round if self.latest else 0)
         unavoidable = min(len(sites & present) for sites in self.recently_forgotten)
         return Terms(plan, present, revoked, unavoidable)
@@ -407,7 +409,7 @@ class Selection:
         return replace(self, best=best, reserve=terms.reserve(best, [*rivals, new]), without_gain=without_gain)
 
     def _with_overall_score(self, new: Candidate, score: float, plan: Plan) -> Selection:
-        """Choose by the overall score alone, so that the journal of a release before 0.11 replays as it ran."""
+        """Choose by the overall score alone, as `SelectionRules.OVERALL_SCORE` does."""
         verdict = _compare_scores(self.best.score if self.best else None, score, plan)
         best = new if verdict.replaces else self.best
         without_gain = 0 if verdict is Verdict.BETTER else self.without_gain + 1

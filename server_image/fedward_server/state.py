@@ -112,14 +112,14 @@ class Masking:
     step: int = Step.ADVERTISE_KEYS
     posts: Mapping[int, Mapping[str, events.MaskingPosted]] = field(default_factory=dict)
     """The sites' answers, by step and then by site."""
-    has_fine_ranges: bool = False
-    has_wide_biases: bool = False
-    sends_own_shares: bool = False
-    """False in a round whose shares an earlier release has sent: gateways refuse a step whose contents change."""
+    rules: events.MaskingRules = events.MASKING_RULES
+    """The rules of the event that has opened the step in which the sites mask their updates."""
 
     def exponents(self, model: TensorFile, plan: Plan) -> list[int]:
-        """Return the fixed-point ranges that the sites receive, by the rules of the release that first sent them."""
-        return exponents(model, plan, has_fine_ranges=self.has_fine_ranges, has_wide_biases=self.has_wide_biases)
+        """Return the fixed-point ranges that the sites receive."""
+        has_fine_ranges = self.rules >= events.MaskingRules.FINE_RANGES
+        has_wide_biases = self.rules >= events.MaskingRules.WIDE_BIASES
+        return exponents(model, plan, has_fine_ranges=has_fine_ranges, has_wide_biases=has_wide_biases)
 
     def received(self, step: int) -> dict[str, bytes]:
         """Return the message that each site has sent in a step of the secure aggregation, by site."""
@@ -135,13 +135,7 @@ class Masking:
         opened = replace(self, step=closed.step + 1, opened_at=closed.at)
         if opened.step != Step.MASK:
             return opened
-        # The event records the rules of its release, so that a round can go on after an upgrade.
-        return replace(
-            opened,
-            has_fine_ranges=closed.has_fine_ranges,
-            has_wide_biases=closed.has_wide_biases,
-            sends_own_shares=closed.sends_own_shares,
-        )
+        return replace(opened, rules=closed.rules)
 
 
 @dataclass(frozen=True, slots=True)

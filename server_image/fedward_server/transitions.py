@@ -240,7 +240,7 @@ def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
 
 def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     """End the round that has made a model, and open the next one, or the final evaluation."""
-    selection = replace(state.selection, compares_sites=event.compares_sites, bounds_age=event.bounds_age)
+    selection = replace(state.selection, rules=event.rules)
     state = _with_selection(state, selection)
     counted: Collection[str] = ()
     # The round is scored only now, because one with secure aggregation may be closed again.
@@ -413,7 +413,7 @@ def _take_report(state: JobState, name: str, report: Evaluated, model_round: int
 def _may_publish(state: JobState, model_round: int, reports: Mapping[str, Evaluated], *, is_last: bool) -> bool:
     """Return whether the mean of these reports is shown as the job's score."""
     if not state.selection.compares_sites:
-        return True  # the journal is of a release before 0.11, and replays as it ran
+        return True
     if is_last and not state.evaluated_round:
         return True  # at the end, an incomplete mean is better than none
     # A mean without one of the sites would look like a gain or a loss.

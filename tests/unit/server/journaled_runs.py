@@ -54,16 +54,7 @@ class Run:
                         self.start_attempt()  # as the hub's operator does
                 case Aggregate(closed):
                     shares = dict.fromkeys(closed.counted, 1 / len(closed.counted))
-                    self.record(
-                        events.ModelMade(
-                            at=self.now,
-                            model=model(closed.round),
-                            seconds=1,
-                            shares=shares,
-                            compares_sites=True,
-                            bounds_age=True,
-                        )
-                    )
+                    self.record(events.ModelMade(at=self.now, model=model(closed.round), seconds=1, shares=shares))
                 case Wait():
                     if not self.answer():
                         return

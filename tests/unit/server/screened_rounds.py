@@ -41,17 +41,7 @@ class Rounds:
         self.record(events.RoundClosed(at=0, round=number, counted=dict.fromkeys(sites, b""), missing=(), why=""))
         made = aggregate_round(self.state, number, arrived, self.models)
         model = events.Model(round=number, digest=made.model.digest, nbytes=made.model.nbytes)
-        self.record(
-            events.ModelMade(
-                at=0,
-                model=model,
-                seconds=0,
-                shares=made.shares,
-                measures=made.measures,
-                compares_sites=True,
-                bounds_age=True,
-            )
-        )
+        self.record(events.ModelMade(at=0, model=model, seconds=0, shares=made.shares, measures=made.measures))
         return made.measures
 
     def named(self):

@@ -138,10 +138,13 @@ def test_an_empty_journal_has_no_events_and_a_newer_one_is_refused(tmp_path):
         list(read_events(path))
 
 
-async def test_an_unknown_kind_of_event_asks_for_an_upgrade(tmp_path):
+@pytest.mark.parametrize(
+    "event", ['{"kind": "RoundsAdded"}', '{"kind": "MaskingStepClosed", "at": 0, "step": 1, "rules": 99}']
+)
+async def test_an_unknown_kind_of_event_or_of_rules_asks_for_an_upgrade(tmp_path, event):
     async with Journal(tmp_path / "journal.db") as journal:
         await journal.open()
     with closing(sqlite3.connect(tmp_path / "journal.db", isolation_level=None)) as newer:
-        newer.execute("INSERT INTO events (event) VALUES (?)", ('{"kind": "RoundsAdded"}',))
+        newer.execute("INSERT INTO events (event) VALUES (?)", (event,))
     with pytest.raises(JournalError, match="newer release; upgrade"):
         list(journal_module.read_events(tmp_path / "journal.db"))

@@ -26,6 +26,7 @@ from fedward_protocol.tied_tensors import header_with_aliases
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events, state
 from fedward_server.messages import masking_step
+from fedward_server.migrations import current_event
 
 SITES = ("central", "east", "north", "south")
 ROUNDS = Rounds(count=2, quorum=3, deadline_s=5, grace_s=1)
@@ -165,18 +166,13 @@ async def test_a_site_that_comes_after_the_masks_are_agreed_waits_for_the_next_r
             assert (await south.instruction("wait")).why == "the next round"
 
 
-def test_a_round_keeps_the_ranges_that_an_earlier_release_has_sent():
-    earlier = events.MaskingStepClosed(at=1, step=pb.MaskingStep.SHARE_KEYS)
-    later = events.MaskingStepClosed(at=2, step=pb.MaskingStep.CHECK_CONSISTENCY, has_fine_ranges=True)
-
-    assert not state.Masking(0).after(earlier).after(later).has_fine_ranges
-
-
-@pytest.mark.parametrize(("has_wide_biases", "ranges"), [(False, [0, 0]), (True, [3, 0])])
-def test_a_new_bias_gets_a_wider_range_unless_version_0_9_has_sent_the_ranges(tmp_path, has_wide_biases, ranges):
+@pytest.mark.parametrize(
+    ("rules", "ranges"), [(events.MaskingRules.FINE_RANGES, [0, 0]), (events.MaskingRules.WIDE_BIASES, [3, 0])]
+)
+def test_a_round_keeps_the_ranges_that_it_has_sent(tmp_path, rules, ranges):
     write_tensors(tmp_path / "model", {"norm.bias": np.zeros(2, "f4"), "norm.weight": np.zeros(2, "f4")})
-    sent = events.MaskingStepClosed(at=1, step=pb.MaskingStep.SHARE_KEYS, has_wide_biases=has_wide_biases)
-    later = events.MaskingStepClosed(at=2, step=pb.MaskingStep.CHECK_CONSISTENCY, has_wide_biases=True)
+    sent = events.MaskingStepClosed(at=1, step=pb.MaskingStep.SHARE_KEYS, rules=rules)
+    later = events.MaskingStepClosed(at=2, step=pb.MaskingStep.CHECK_CONSISTENCY)
 
     assert state.Masking(0).after(sent).after(later).exponents(TensorFile(tmp_path / "model"), make_plan()) == ranges
 
@@ -216,6 +212,6 @@ def test_a_site_gets_its_own_post_and_of_the_others_only_its_share():
 def test_a_round_of_version_0_10_repeats_the_shares_as_they_were_sent():
     run = run_with_posted_shares()
     stored = '{"at":1000.0,"kind":"MaskingStepClosed","step":2,"has_fine_ranges":true,"has_wide_biases":true}'
-    run.record(events.from_json(stored))
+    run.record(events.from_json(current_event(stored)))
 
     assert masking_step(run.state, "b", ()).masking.posts["a"] == shares_of("a")

@@ -62,15 +62,7 @@ class SimulatedJob:
         missing = tuple(site for site in self.plan.sites if site not in counted)
         self.record(events.RoundClosed, round=self.state.round, counted=counted, missing=missing, why="")
         shares = dict.fromkeys(counted, 1 / len(counted))
-        self.record(
-            events.ModelMade,
-            model=self.model(self.state.round),
-            seconds=0.25,
-            shares=shares,
-            compares_sites=True,
-            bounds_age=True,
-            **made,
-        )
+        self.record(events.ModelMade, model=self.model(self.state.round), seconds=0.25, shares=shares, **made)
 
     def model(self, number):
         return events.Model(round=number, digest=bytes([number % 256]) * 32, nbytes=10)
