@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export MYPY_CACHE_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/fedward/mypy
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports compatibility unit process first-stage unit-and-process times test-all release-suites cluster-thorough extended-thorough e2e-thorough test-images cluster cluster-all extended extended-all studies kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks charts dashboards monitor-demo images push deploy undeploy bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process first-stage unit-and-process times test-all release-suites cluster-thorough extended-thorough e2e-thorough test-images cluster cluster-all extended extended-all studies kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds dicts metrics attacks images push deploy undeploy bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -62,7 +62,7 @@ check: lint imports ## a first answer: style, imports, and the unit tests of pro
 
 # One session collects and imports once. mypy and mkdocs use one core each, and run beside it.
 test: lint imports ## every static check, the quick tests, and a small federation of each task; needs no Kubernetes
-	@$(MAKE) --no-print-directory -j 3 first-stage types compatibility docs
+	@$(MAKE) --no-print-directory -j 3 first-stage types docs
 	@[ ! -s $(SKIPPED) ] || echo "$(SKIPPED) lists what the skipped tests need."
 	@echo "Passed. \`make process\` runs the second stage, and \`make test-all\` runs everything."
 test-all:       ## everything, as before a release; takes hours (Debian, as root)
@@ -77,15 +77,13 @@ times: setup    ## record what each test file costs, in tests/times.csv (Linux; 
 	@$(BIN)/python -m tests.stages
 
 static: setup
-	@$(MAKE) --no-print-directory -j 2 types lint imports compatibility docs
+	@$(MAKE) --no-print-directory -j 2 types lint imports docs
 lint: setup
 	@$(call quietly,$(BIN)/ruff check . && $(BIN)/ruff format --check .)
 types: setup
 	@$(call quietly,$(BIN)/mypy)
 imports: setup
 	@$(call quietly,$(BIN)/lint-imports)
-compatibility: setup ## compare the Python packages with the last release
-	@$(BIN)/python -m hack.compatibility
 first-stage: setup
 	@$(PYTEST) -n $(WORKERS) $(BY_FILE) --brief --skipped=$(SKIPPED) $(call stage,test)
 process: setup  ## the second stage: the other tests with real processes, and the slow unit tests
@@ -167,14 +165,6 @@ dicts: setup
 	@$(BIN)/python scripts/generate.py dicts
 attacks: setup  ## measure the attacks in docs/explanation/threat-model.md
 	@$(BIN)/python -m tests.attacks.attacks
-
-# Targets of the first release. Dashboards and rules are no longer generated, so `dashboards` only checks them.
-charts: crds
-dashboards: setup
-	@$(BIN)/pytest -q tests/monitoring
-monitor-demo: setup
-	@$(BIN)/fedward phantom data/phantom
-	@scripts/with_prometheus.sh $(BIN)/fedward run examples/brain-tumour.yaml --out out/monitor-demo
 
 images:         ## build the container images
 	@scripts/images.sh

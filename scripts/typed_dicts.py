@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from fedward_operator.api.crds import KINDS, CustomResource, Schema
+from fedward_operator.api.crds import KINDS, CustomResource
+from fedward_operator.api.schemas import Schema
 
 NESTED = {
     *("AggregatorAddress", "Gpu", "JobReference", "Resources", "RoundsSpec"),

@@ -49,6 +49,7 @@ from fedward_imaging.training.pretrained import find_weights
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import configured, resolve
 from fedward_protocol.classifier import logit_counts
+from fedward_protocol.linear_head import Tensors
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 from fedward_server import events
@@ -291,7 +292,7 @@ class Head(Study):
             scores[site] = values.astype(float).tolist()
         return scores
 
-    def _model(self, history: History) -> head.Tensors:
+    def _model(self, history: History) -> Tensors:
         """Fit the head. Only the models of one job are kept, because each holds the solver's memory."""
         for done, sites in enumerate(history):
             if self._history[done : done + 1] != (sites,):
@@ -299,7 +300,7 @@ class Head(Study):
                 self._models[done + 1 :] = [self._next_model(self._models[done], done + 1, sites)]
         return self._models[len(history)]
 
-    def _next_model(self, model: head.Tensors, number: int, sites: Sequence[str]) -> head.Tensors:
+    def _next_model(self, model: Tensors, number: int, sites: Sequence[str]) -> Tensors:
         # One fit on the cases of those present equals the sites' weighted mean, and takes the solver's step only once.
         cases = [case for site in sites for case in self.sites[site].training]
         penalty = penalty_in(number, self.plan.rounds.count, self.plan.training.penalties)

@@ -13,7 +13,8 @@ from scipy import ndimage
 
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.discovery.layouts import Case, find_cases
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.discovery.layouts import find_cases
 
 TEST_SHARE = 0.25
 SHARES = {"north": 124, "south": 51, "east": 29, "west": 15}

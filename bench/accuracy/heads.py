@@ -50,8 +50,9 @@ from fedward_imaging.prediction_checks.limits import Limits, first_rows
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.pretrained import find_weights
 from fedward_node.trainer.programs.private_sums import PrivateSums
-from fedward_protocol.classifier import logit_counts, predicted_class
-from fedward_protocol.linear_head import with_rounded_statistics
+from fedward_protocol.classifier import logit_counts
+from fedward_protocol.decision import predicted_class
+from fedward_protocol.linear_head import Tensors, with_rounded_statistics
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.profiles import VALIDATION_PROFILE
@@ -92,7 +93,7 @@ class Dataset:
         }
 
     @cached_property
-    def heads(self) -> dict[str, list[head.Tensors]]:
+    def heads(self) -> dict[str, list[Tensors]]:
         """Each variant's head for each fold."""
         return {
             name: [fit_head(known, plan) for known, _ in folds(cases, 0)]
@@ -156,7 +157,7 @@ class Decisions:
         self._given: list[int] = []
         self._predicted: dict[float, list[int]] = defaultdict(list)
 
-    def add(self, tensors: head.Tensors, known: Cases, scored: Cases) -> None:
+    def add(self, tensors: Tensors, known: Cases, scored: Cases) -> None:
         (probabilities,) = probabilities_of(tensors, scored, self._plan)
         counts = np.bincount(known.classes[:, 0], minlength=probabilities.shape[1]).tolist()
         self._given += scored.classes[:, 0].tolist()
@@ -190,7 +191,7 @@ def without_centering(plan: Plan) -> Plan:
     return plan.model_copy(update={"training": plan.training.model_copy(update={"differential_privacy": settings})})
 
 
-def fit_privately(cases: Cases, plan: Plan) -> head.Tensors:
+def fit_privately(cases: Cases, plan: Plan) -> Tensors:
     counts = logit_counts(plan.data)
     sites = [cases[cases.sites == site] for site in np.unique(cases.sites)]
     fits = [PrivateFit(site.features, site.classes, site.patients, counts, PrivateSums(plan)) for site in sites]

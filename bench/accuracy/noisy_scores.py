@@ -17,6 +17,7 @@ from fedward_imaging.datasets.classified_cases import Example
 from fedward_node.gateway.scores.noisy_scores import noisy_summary
 from fedward_node.noise import Random
 from fedward_node.trainer.evaluations import single_cases
+from fedward_protocol.linear_head import Tensors
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.score_noise import noisy_scores
 from fedward_protocol.scores.estimates import noisy, roc
@@ -28,7 +29,7 @@ _ERROR = "noisy minus exact test AUC, each patient once"
 Sites = Sequence[Sequence[Example[Any]]]
 
 
-def cost_of_noise(plan: Plan, models: Sequence[head.Tensors], validation: Sites, test: Sites) -> Iterator[Row]:
+def cost_of_noise(plan: Plan, models: Sequence[Tensors], validation: Sites, test: Sites) -> Iterator[Row]:
     """Score each model as the gateways and the hub do, with several draws of the noise."""
     measured = [row for model in models for row in _measure(plan, model, validation, test)]
     for name in measured[0]:
@@ -36,7 +37,7 @@ def cost_of_noise(plan: Plan, models: Sequence[head.Tensors], validation: Sites,
     yield Row("standard deviation of the noise on the test AUC", float(np.std([row[_ERROR] for row in measured])))
 
 
-def _measure(plan: Plan, model: head.Tensors, validation: Sites, test: Sites) -> Iterator[dict[str, float]]:
+def _measure(plan: Plan, model: Tensors, validation: Sites, test: Sites) -> Iterator[dict[str, float]]:
     validated, tested = ([_scored(plan, model, site) for site in sites] for sites in (validation, test))
     probabilities = np.concatenate([np.ravel(site.probabilities) for site in tested])
     labels = np.concatenate([np.ravel(site.labels) for site in tested])
@@ -60,7 +61,7 @@ def _measure(plan: Plan, model: head.Tensors, validation: Sites, test: Sites) ->
         }
 
 
-def _scored(plan: Plan, model: head.Tensors, examples: Sequence[Example[Any]]) -> CaseScores:
+def _scored(plan: Plan, model: Tensors, examples: Sequence[Example[Any]]) -> CaseScores:
     return score_cases(list(head.logits_of(np.array([each.kept for each in examples]), model)), examples, plan).single
 
 

@@ -13,7 +13,8 @@ from PIL import Image
 from scipy import ndimage
 
 from bench.accuracy.scorer import read
-from fedward_imaging.datasets.discovery.layouts import Case, find_cases
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.discovery.layouts import find_cases
 
 REPLACED = "replaced"
 _REPLACED_SHARE = 0.05

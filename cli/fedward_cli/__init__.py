@@ -2,7 +2,3 @@
 
 This package offers programs `api`, and `split_dataset` of `data.split`. All else is internal; see CONTRIBUTING.md.
 """
-
-from fedward_protocol import moved
-
-moved.install()

@@ -38,7 +38,7 @@ from fedward_cli.report.data import overall_curves
 from fedward_cli.report.paired.tables import notes_on, summary_parts, tables_of
 from fedward_cli.report.table import Table
 from fedward_cli.terminal import summary
-from fedward_cli.terminal.cautions import finding_line
+from fedward_cli.terminal.cautions import finding_line, findings
 from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.view import FewLines, Lines, RecordingView, View
 from fedward_imaging.progress import ProgressLines, watched
@@ -130,7 +130,7 @@ class Run:
         return _as_text(summary.whole_summary(self.result, self.folder))
 
     def _repr_html_(self) -> str:
-        printed = list(summary.findings(self.result, self.folder)) if self._has_printed_cautions else []
+        printed = list(findings(self.result, self.folder)) if self._has_printed_cautions else []
         return as_html(summary.whole_summary(self.result, self.folder), printed)
 
 

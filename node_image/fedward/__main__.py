@@ -20,9 +20,11 @@ from pathlib import Path
 from types import ModuleType
 
 from fedward import working_folder
-from fedward.client import VARIABLE, DivergedError, job
 from fedward.crash_place import find_place, write_place
+from fedward.exchange import DivergedError
 from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
+from fedward.job_file import job
+from fedward.job_state import VARIABLE
 from fedward.seeding import seed_generators
 from fedward.sockets import shorten_multiprocessing_sockets
 from fedward_protocol.bundle import BUNDLE_FOLDER

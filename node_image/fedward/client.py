@@ -18,21 +18,19 @@ from typing import Any
 
 from fedward import standalone_settings, working_folder
 from fedward.cases import Case
-from fedward.exchange import DivergedError, tensor_settings
+from fedward.exchange import tensor_settings
 from fedward.initial import find_unexchanged, load_initial
-from fedward.job_file import VARIABLE, Job, job
+from fedward.job_file import Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, copy_buffers, tied_parameters
 from fedward.splits import Split, T, by_part, has_test, identifiers, is_external, place
 from fedward.standalone import Standalone
-from fedward.task import Metric, Task
+from fedward.task import Task
 from fedward.tensor_roles import write_roles
 from fedward_protocol.normalisation import fedbn_header, missed_batch_norms
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, digest_tensors, write_tensors
 from fedward_protocol.tied_tensors import header_with_aliases
 from fedward_protocol.unexchanged_tensors import UnexchangedTensors
-
-__all__ = ["VARIABLE", "Arrays", "DivergedError", "Federation", "Job", "Metric", "Model", "Task", "connect", "job"]
 
 
 def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0, skipped_cases: int = 0) -> Federation:

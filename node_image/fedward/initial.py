@@ -10,7 +10,6 @@ from typing import Any
 import numpy as np
 
 from fedward.models import Arrays, Model, arrays_of, load_into, plain_name, unexchanged_tensors
-from fedward.named_weights import OUTPUT_TENSORS as OUTPUT_TENSORS
 from fedward.named_weights import Rearranged, rearrange
 from fedward.weights import read_integers, read_weights, without_wrapper
 from fedward_protocol import plan as plans

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward import standalone_settings
-from fedward.job_state import VARIABLE as VARIABLE
+from fedward.job_state import VARIABLE
 from fedward_protocol.plan import Data
 
 

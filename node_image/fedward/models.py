@@ -10,7 +10,8 @@ from typing import Any, TypeAlias, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_protocol.normalisation import BATCH_NORMS, is_statistic, is_variance
+from fedward_protocol.normalisation import is_statistic, is_variance
+from fedward_protocol.plan.model import BATCH_NORMS
 from fedward_protocol.reasons import Reason, RefusedError
 
 Model: TypeAlias = Any

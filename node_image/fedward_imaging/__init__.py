@@ -1,6 +1,6 @@
 """Everything about images: reading, checking, training, scoring and prediction. No gRPC, no Kubernetes.
 
-This package is internal, and offers programs nothing. CONTRIBUTING.md says how its released names are kept.
+This package is internal, and offers programs nothing.
 
 Five packages ask whether a scan is wrong. They differ in what they need:
 
@@ -10,7 +10,3 @@ Five packages ask whether a scan is wrong. They differ in what they need:
 - `prediction_checks` needs a model, and flags the predictions that a person should check.
 - `label_check` needs a model and the labels, and finds doubtful labels.
 """
-
-from fedward_protocol import moved
-
-moved.install()

@@ -1,6 +1,6 @@
 """The Kubernetes operator: custom resources and how they are reconciled.
 
-This package is internal, and offers programs nothing. CONTRIBUTING.md says how its released names are kept.
+This package is internal, and offers programs nothing.
 
 Kopf watches Fedward's kinds, and informers watch the others. Every change queues one reconciliation of the whole job,
 because a job depends on pods and heartbeats as much as on its spec. A reconciler reads the caches, calls the pure
@@ -9,7 +9,3 @@ function `decide`, applies the objects, and writes the status.
 The CRDs are generated from the models in `api`. There are no webhooks, so a rule across fields is written twice: as a
 validator and as CEL.
 """
-
-from fedward_protocol import moved
-
-moved.install()

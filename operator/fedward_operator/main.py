@@ -23,7 +23,6 @@ from fedward_operator.kube.client import ApiError, Client, UnavailableError, loa
 from fedward_operator.kube.controller import Manager
 from fedward_operator.kube.election import LeaderElection, LeadershipLostError
 from fedward_operator.metrics import Metrics
-from fedward_operator.roles import PROGRESS_PERIOD_S as PROGRESS_PERIOD_S  # its released import path
 from fedward_protocol import logs, probes
 from fedward_protocol.backoff import Backoff
 

@@ -1,6 +1,6 @@
 """Automatic configuration: fill in a job's missing settings from the statistics of the sites' datasets.
 
-This package is internal, and offers programs nothing. CONTRIBUTING.md says how its released names are kept.
+This package is internal, and offers programs nothing.
 """
 
 from fedward_autoconfig.job import Configuration, configure

@@ -15,8 +15,7 @@ from fedward_autoconfig.inputs.channels import are_shared, has_some_channels
 from fedward_autoconfig.segmentation.sides import mirrored_axes, prediction_axes
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft
-from fedward_autoconfig.spec.earlier import REASON, as_json, inherit_field, names_brats, outputs
-from fedward_autoconfig.spec.earlier import EarlierModel as EarlierModel
+from fedward_autoconfig.spec.earlier import REASON, EarlierModel, as_json, inherit_field, names_brats, outputs
 from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.classifier import show_target
 from fedward_protocol.datasets.channels import channel_name

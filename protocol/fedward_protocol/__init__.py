@@ -5,7 +5,3 @@ something was refused.
 
 This package offers programs `plan.Plan`. All else is internal; see CONTRIBUTING.md.
 """
-
-from fedward_protocol import moved
-
-moved.install()

@@ -9,12 +9,8 @@ from dataclasses import dataclass
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.decision import predicted_class as predicted_class
-from fedward_protocol.dinov2_sizes import COLOURS as COLOURS
-from fedward_protocol.dinov2_sizes import DEPTH as DEPTH
-from fedward_protocol.dinov2_sizes import LEVELS
-from fedward_protocol.dinov2_sizes import PATCH_SIDE as PATCH_SIDE
-from fedward_protocol.dinov2_sizes import WIDTH as WIDTH
+from fedward_protocol.decision import predicted_class
+from fedward_protocol.dinov2_sizes import COLOURS, DEPTH, LEVELS, PATCH_SIDE, WIDTH
 from fedward_protocol.networks.row import WholeBackbone
 from fedward_protocol.networks.table import DEFAULT_CLASSIFIER, network_names
 from fedward_protocol.plan import Data, Model, Network, Plan, Target, Training, metric_name

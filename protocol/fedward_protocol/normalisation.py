@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 import numpy as np
 
 from fedward_protocol.plan import Model
-from fedward_protocol.plan.model import BATCH_NORMS as BATCH_NORMS
+from fedward_protocol.plan.model import BATCH_NORMS
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, BlockSource, Layout, Values, blocks

@@ -1,4 +1,4 @@
 """The aggregator: opens and closes rounds, stores updates, and aggregates them into the next global model.
 
-This package is internal, and offers programs nothing. CONTRIBUTING.md says how its released names are kept.
+This package is internal, and offers programs nothing.
 """

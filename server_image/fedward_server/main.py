@@ -24,7 +24,6 @@ from fedward_server import events
 from fedward_server.connections import Clock, wait_for_change
 from fedward_server.job import Job
 from fedward_server.journal import Journal, JournalError
-from fedward_server.lingering import LINGER_S as LINGER_S  # its released import path
 from fedward_server.lingering import wait_for_sites
 from fedward_server.listening import Listener
 from fedward_server.metrics import Metrics

@@ -10,9 +10,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedward_protocol.encodings.patches import MOST_CHANGED, apply_patches, changed_share, is_rounded, write_patch
+from fedward_protocol.encodings.patches import MOST_CHANGED, apply_patches, changed_share, write_patch
 from fedward_protocol.files import FileDigest, digest_file, refusing_when_full, sync_directory
 from fedward_protocol.plan import Encoding
+from fedward_protocol.plan.transport import is_rounded
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import TensorFile, check_finite
 from fedward_protocol.wire import federation_pb2 as pb

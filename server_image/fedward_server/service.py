@@ -8,12 +8,9 @@ import grpc
 
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server.attendance import Attendance
-from fedward_server.calls import Context, log
 from fedward_server.job import Job
-from fedward_server.supervision import PROGRESS_S, Supervision
-from fedward_server.transfers import CHUNK_WAIT_S, RESUME_BYTES_PER_S, TRANSFERS, Transfers
-
-__all__ = ["CHUNK_WAIT_S", "PROGRESS_S", "RESUME_BYTES_PER_S", "TRANSFERS", "Aggregator", "Context", "log"]
+from fedward_server.supervision import Supervision
+from fedward_server.transfers import Transfers
 
 
 class Aggregator(Attendance, Transfers, Supervision):

@@ -10,11 +10,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from fedward_protocol.encodings.patches import is_rounded
 from fedward_protocol.encodings.updates import largest_update_nbytes, open_update
 from fedward_protocol.normalisation import norm_of
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.transport import MAX_TRANSFERS
+from fedward_protocol.plan.transport import MAX_TRANSFERS, is_rounded
 from fedward_protocol.privacy.required_filters import shows_added_clip
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import peer_identity, peer_issued_at, to_message

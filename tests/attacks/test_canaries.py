@@ -23,6 +23,7 @@ from fedward_imaging.segmentation.dinov2_probe import TOKEN_VALUES, DINOv2Probe
 from fedward_imaging.segmentation.probe_fit import ProbeFit
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_protocol.linear_head import MEAN, WEIGHT
 from fedward_protocol.plan import DifferentialPrivacy, Optimizer, SharedNoise, Training
 
 pytestmark = [pytest.mark.torch, pytest.mark.extended]
@@ -77,7 +78,7 @@ def test_the_private_head_keeps_its_epsilon(fault):
     for number in range(1, plan.rounds.count + 1):
         tensors = head.first_head(COORDINATES, 1)
         fit.take_round(tensors, number, plan)
-        total += tensors[head.MEAN] / math.sqrt(COORDINATES) + tensors[head.WEIGHT][0] / plan.training.optimizer.lr
+        total += tensors[MEAN] / math.sqrt(COORDINATES) + tensors[WEIGHT][0] / plan.training.optimizer.lr
 
     check_audit(total, claimed, fault)
 
@@ -148,7 +149,7 @@ class CanaryRound(Round):
             noise.noise_multiplier /= 2
         tensors = head.first_head(COORDINATES, 1)
         fit.take_round(tensors, 1, self.plan)
-        return {"w": np.pad(tensors[head.MEAN], (0, SIZE - COORDINATES)), "b": np.zeros((3, 2), "f4")}
+        return {"w": np.pad(tensors[MEAN], (0, SIZE - COORDINATES)), "b": np.zeros((3, 2), "f4")}
 
 
 @FAULTS

@@ -8,6 +8,7 @@ from tests.unit.imaging.classification.factories import averaged_round, classifi
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_protocol.linear_head import GRADIENT
 
 SITES, PATIENTS, FEATURES, ROUNDS = 3, 40, 384, 60
 RANDOM = np.random.default_rng(0)
@@ -31,7 +32,7 @@ def test_the_sum_that_secure_aggregation_reveals_shows_who_trained():
     for number in range(1, ROUNDS + 1):
         penalty = exact_fit.penalty_in(number, ROUNDS, [1, 0.1, 0.01])
         tensors = averaged_round(tensors, fits, None, lambda fit, own: fit.take_round(own, number, penalty))  # noqa: B023
-        gradients.append(tensors[head.GRADIENT][0])
+        gradients.append(tensors[GRADIENT][0])
 
     assert membership_auc(gradients[1:], tensors) > 0.95
 

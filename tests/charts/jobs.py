@@ -12,11 +12,13 @@ from hack.federation.helm import Manifest, pod_templates, render
 from fedward_operator.api.job import FederatedJobSpec, SiteJobSpec, Tracking
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.hub import resources, tracking
-from fedward_operator.hub.cache import HubSettings, Owner
+from fedward_operator.hub.children import Owner
+from fedward_operator.hub.settings import HubSettings
 from fedward_operator.main import _parser
 from fedward_operator.site import resources as site_resources
 from fedward_operator.site.admission import Admitted
-from fedward_operator.site.cache import PolicyView, SiteJobView, SiteSettings
+from fedward_operator.site.cache import SiteSettings
+from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.plan import Data, JobIdentity, Model, Network, Plan, Rounds
 
 SCRAPERS = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}]

@@ -24,7 +24,7 @@ from tests import tutorials
 from tests.cluster.conftest import control_plane, numbers
 
 from fedward_node.gateway.audit_log.audit import read_records
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_operator import conditions, naming
 from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity

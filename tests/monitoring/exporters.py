@@ -18,7 +18,8 @@ from fedward_node.gateway import metrics as gateway_metrics
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.budgets.spending import Spending
 from fedward_operator import naming
-from fedward_operator.hub.cache import HubCaches, Owner
+from fedward_operator.hub.cache import HubCaches
+from fedward_operator.hub.children import Owner
 from fedward_operator.hub.planner import Planner
 from fedward_operator.kube import kinds
 from fedward_operator.kube.controller import Controller, Manager

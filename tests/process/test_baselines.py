@@ -10,7 +10,7 @@ from tests.unit.node.trainer.brats_folders import a_plan
 from fedward_cli.local.run import run_local
 from fedward_cli.terminal.view import Lines
 from fedward_node.trainer.baseline import compare_with_baselines
-from fedward_node.trainer.program import create_first_model
+from fedward_node.trainer.launch import create_first_model
 
 pytestmark = pytest.mark.process
 

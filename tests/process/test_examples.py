@@ -21,7 +21,7 @@ from tests.process.in_process import fedward
 
 from fedward import Task
 from fedward_cli.folders.run import Folder
-from fedward_cli.local.cohorts import cohort_of
+from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.records import read_result
 from fedward_protocol.tensors import read_tensors
 

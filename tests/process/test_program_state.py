@@ -14,7 +14,8 @@ from tests.process.started_programs import SMALL, round_of, started
 from tests.unit.node.factories import make_plan
 
 from fedward_cli.records import read_result
-from fedward_node.trainer.program import ProgramProcess, create_first_model
+from fedward_node.trainer.launch import create_first_model
+from fedward_node.trainer.program import ProgramProcess
 from fedward_protocol.plan import Model, Script
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors

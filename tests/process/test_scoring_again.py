@@ -13,7 +13,7 @@ from tests.unit.cli.scans import write_site
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.local.cohorts import key_file
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.records import read_result
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.thorough]

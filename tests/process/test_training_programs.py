@@ -19,7 +19,8 @@ from tests.unit.node.factories import make_plan
 
 from fedward import Job
 from fedward_node.trainer import program as trainer_program
-from fedward_node.trainer.program import FreshPodError, Task, create_first_model
+from fedward_node.trainer.launch import create_first_model
+from fedward_node.trainer.program import FreshPodError, Task
 from fedward_node.trainer.watchdog import Watchdog
 from fedward_protocol.plan import Model, Script, Training
 from fedward_protocol.reasons import RefusedError

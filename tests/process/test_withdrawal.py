@@ -15,8 +15,8 @@ from tests.unit.node.factories import Audit
 from tests.unit.protocol.job_tokens import job_token
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.site_copy import read_folder
-from fedward_cli.local.cohorts import key_file
 from fedward_cli.records import read_result
 from fedward_node.gateway.audit_log.audit import read_records
 from fedward_node.gateway.storage.cohorts import Cohorts

@@ -92,11 +92,12 @@ def _summarise(folder: Path) -> None:
     """Print the scores and findings of a fetched job, as a local run does when it ends."""
     from fedward_cli.records import read_result
     from fedward_cli.terminal import summary
+    from fedward_cli.terminal.cautions import findings
 
     result = read_result(folder)
     for line in summary.scores(result, folder):
         typer.echo(printable(line))
-    for line in summary.findings(result, folder):
+    for line in findings(result, folder):
         warn(line)
 
 

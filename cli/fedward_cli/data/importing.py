@@ -17,7 +17,7 @@ from fedward_cli.data.pacs_files import read_studies, read_token
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import HOSPITAL_SYSTEM, output_folder, with_closed_parts
-from fedward_cli.jobs.machine import cores
+from fedward_imaging.cpu import cores
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.annotations.export import find_export
 from fedward_imaging.importing.classes import HospitalTable, read_hospital_table

@@ -12,11 +12,11 @@ from dataclasses import replace
 from itertools import groupby
 
 from fedward_cli.data.check import CheckReport
-from fedward_cli.data.split import ANY_TEST_FRACTION, TEST, SplitResult
-from fedward_cli.errors import visible as visible
+from fedward_cli.data.split import ANY_TEST_FRACTION, SplitResult
+from fedward_cli.errors import visible
 from fedward_cli.jobs.findings import DataFinding
 from fedward_cli.report.class_table import TABULATED
-from fedward_imaging.datasets.cases import Notice
+from fedward_imaging.datasets.cases import TEST, Notice
 from fedward_imaging.datasets.discovery.account import Account, Role
 from fedward_imaging.datasets.patient_classes import PATIENT_LEVEL_ADVICE
 from fedward_imaging.survey import Survey

@@ -21,7 +21,7 @@ from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
-from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
+from fedward_imaging.segmentation.preprocessing import preprocessing
 from fedward_imaging.segmentation.probe_weights import BACKBONE
 from fedward_imaging.segmentation.specification import is_softmax, network_arguments, slice_plane
 from fedward_imaging.training.description import DESCRIPTION, describe
@@ -30,6 +30,7 @@ from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.plan.scaling import repaired_channels
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
+from fedward_protocol.window_sizes import OVERLAP
 
 _BESIDE_THE_NETWORK = json.dumps([LARGEST_COMPONENT_VOTES, *PROFILES])
 """The tensors of a model that belong to no layer, as a list in Python's syntax."""

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_cli.errors import InputError
 from fedward_cli.folders.earlier_bundles import read_earlier_bundle
 from fedward_cli.folders.grid_channel import read_grid_channel

@@ -11,6 +11,7 @@ from fedward_autoconfig.estimate.phases import Phase, estimate_site
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
+from fedward_imaging import cpu
 from fedward_protocol.label_check.schedule import is_private
 from fedward_protocol.plan import Plan
 
@@ -87,7 +88,7 @@ def estimated_duration(plan: Plan, found: SiteData | None) -> str:
     cpu_s = _cpu_seconds(plan, work)
     if cpu_s is None:
         return "unknown for this network"
-    cores = machine.cores()
+    cores = cpu.cores()
     span = show_estimate(cpu_s / SPREAD, cpu_s * SPREAD)
     return f"{span} on {cores} CPU core{'s' * (cores > 1)} of this machine{cause}"
 
@@ -108,7 +109,7 @@ def _cpu_seconds(plan: Plan, work: Mapping[str, SiteWork]) -> float | None:
     times = [each.cpu_s for each in work.values() if each.cpu_s is not None]
     if len(times) < len(work):
         return None
-    return max(sum(times) / machine.cores(), max(times) / min(machine.site_threads(plan), MOST_SPEEDUP))
+    return max(sum(times) / cpu.cores(), max(times) / min(machine.site_threads(plan), MOST_SPEEDUP))
 
 
 def _work_by_site(plan: Plan, found: SiteData) -> dict[str, SiteWork]:

@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.initial_weights import without_later_names
 from fedward_autoconfig.small_sites import SiteSize
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.findings import SiteData

@@ -14,7 +14,8 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from fedward_autoconfig.inheritance import EarlierModel, inherited_fields
+from fedward_autoconfig.inheritance import inherited_fields
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.job_file import JobFile
@@ -33,8 +34,8 @@ from fedward_operator.hub.planning import (
     show_path,
     without_automatic_test,
 )
-from fedward_protocol.normalisation import BATCH_NORMS
 from fedward_protocol.plan.evaluation import training_sites
+from fedward_protocol.plan.model import BATCH_NORMS
 from fedward_protocol.tasks import task_of_job
 
 _NO_SOURCE = Path("the job")

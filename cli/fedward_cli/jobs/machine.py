@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_autoconfig.segmentation.step_memory import step_memory_gib
-from fedward_imaging.cpu import cores as cores
+from fedward_imaging.cpu import cores
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import GPU_LOCK, GPU_MEMORY_BYTES, read_variable
 

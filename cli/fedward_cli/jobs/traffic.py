@@ -13,10 +13,11 @@ from rich.filesize import decimal
 
 from fedward_protocol.advice import Advice
 from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
-from fedward_protocol.encodings.patches import MOST_CHANGED, is_rounded
+from fedward_protocol.encodings.patches import MOST_CHANGED
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
+from fedward_protocol.plan.transport import is_rounded
 from fedward_protocol.tensors import Layout, blocks
 from fedward_protocol.tied_tensors import unsent_aliases
 

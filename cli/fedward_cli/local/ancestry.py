@@ -14,11 +14,12 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import ModelHistory, as_used, with_pooled_folders
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.local.cohorts import earlier_runs, key_file
+from fedward_cli.local.cohorts import earlier_runs
 from fedward_cli.local.outdated import has_data_of
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, key_id
 from fedward_protocol.datasets.enrolment import EarlierCases

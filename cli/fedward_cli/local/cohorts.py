@@ -11,9 +11,7 @@ import secrets
 from collections.abc import Iterator
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.run_cohorts import cohort_of as cohort_of
-from fedward_cli.folders.run_cohorts import key_file as key_file
-from fedward_cli.folders.run_cohorts import members_by_name as members_by_name
+from fedward_cli.folders.run_cohorts import cohort_of, key_file
 from fedward_cli.folders.trained_model import initial_weights_of, runs_behind
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED

@@ -12,11 +12,12 @@ from pathlib import Path
 from fedward.checkpoints import SCHEDULE_FOLLOWS_JOB, has_checkpoints
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import BASELINE_RUNS, Folder
+from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import cohort_covers_labels
 from fedward_cli.local.attempts import has_same_data
-from fedward_cli.local.cohorts import cohort_notes, cohort_of
+from fedward_cli.local.cohorts import cohort_notes
 from fedward_cli.records import (
     BASELINES,
     CONFIGURATION,

@@ -9,12 +9,12 @@ from functools import cache, partial
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.local.ancestry import drop_adopted_fingerprints
-from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.continuation import EARLIER
 from fedward_cli.records import EXAMPLES, REPORT
 from fedward_node.gateway.audit_log.audit import AuditLog
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.erasure import Holdings, StoredJob
 from fedward_node.trainer.erasure import copies_at_rest
 from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection, erased_record

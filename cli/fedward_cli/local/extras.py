@@ -13,12 +13,13 @@ from pathlib import Path
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.synthetic import is_synthetic
 from fedward_cli.folders.trained_model import data_folders_of
-from fedward_cli.jobs.machine import cores, gpu_variables, takes_turns
+from fedward_cli.jobs.machine import gpu_variables, takes_turns
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked, tested_model_variable
 from fedward_cli.records import EXAMPLES, Result, read_result
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.tasks import commands_of
+from fedward_imaging.cpu import cores
 from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.plan import Plan
 

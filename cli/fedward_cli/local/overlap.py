@@ -15,9 +15,9 @@ from typing import NamedTuple
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import ModelHistory, RunSite, as_used, sites_of_run, unused_splits
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.folders.run_data import used_data
 from fedward_cli.folders.trained_model import initial_weights_of
-from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
 from fedward_protocol.datasets.cohort import Cohort, Member, Part, key_id
 from fedward_protocol.datasets.pools import is_pool, read_pool
 from fedward_protocol.datasets.seen_patients import add_use, earlier_uses, inflates_score, uses_of_near_duplicates

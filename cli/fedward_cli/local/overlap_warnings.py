@@ -6,10 +6,11 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import asks_for_cases
-from fedward_cli.local.cohorts import SCORED_AFTER_TRAINING, cohort_of
+from fedward_cli.local.cohorts import SCORED_AFTER_TRAINING
 from fedward_cli.local.overlap import Gap, Overlap, SeenCase, overlap_with_ancestors, overlap_within_run
 from fedward_cli.records import WARNINGS, DataWarning, Problem, Result, Warnings, parse, write_record
 from fedward_cli.records.findings import OVERLAP_UNKNOWN

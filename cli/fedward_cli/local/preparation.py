@@ -12,8 +12,8 @@ from fedward_autoconfig.estimate.costs import case_footprint
 from fedward_autoconfig.estimate.phases import disk_need
 from fedward_autoconfig.footprint import TRAINER_BYTES
 from fedward_cli.jobs.job_file import JobFile
-from fedward_operator.api.common import parse_quantity
 from fedward_protocol.plan import Plan
+from fedward_protocol.quantities import parse_quantity
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,6 +25,7 @@ from fedward_cli.installation import require
 from fedward_cli.jobs import machine
 from fedward_cli.local import reaper
 from fedward_imaging import memory
+from fedward_imaging.cpu import cores
 from fedward_imaging.training.pretrained import TESTED_MODEL
 from fedward_operator.api.job import ModelSource
 from fedward_protocol.backoff import Backoff
@@ -259,7 +260,7 @@ def environment(threads: int) -> dict[str, str]:
 
     The process gets no more threads than the whole run may use, as by the user's OMP_NUM_THREADS.
     """
-    threads = min(threads, machine.cores())
+    threads = min(threads, cores())
     variables = {"FEDWARD_LOG_FORMAT": "text", **os.environ, "OMP_NUM_THREADS": str(threads), "PYTHONUNBUFFERED": "1"}
     for name in ("no_proxy", "NO_PROXY", "no_grpc_proxy"):
         variables[name] = ",".join(filter(None, (os.environ.get(name), "127.0.0.1")))

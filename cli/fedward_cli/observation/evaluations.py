@@ -7,16 +7,17 @@ from dataclasses import replace
 
 from fedward_cli.observation.observe import History
 from fedward_cli.records import SPLITS, SiteResult, Split
-from fedward_cli.records.combined_evaluation import SiteEvaluation
 from fedward_cli.records.findings import TEST_EMPTY, TEST_MISSING
-from fedward_cli.records.metrics import means, split_name
+from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure, mixes_definitions, selective_sites
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.clinical import LESION_DEFINITION, OF_LESIONS, clinical_measure
 from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.known_metrics import split_name
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.presence import is_healthy
 from fedward_protocol.scores.summaries import Summaries

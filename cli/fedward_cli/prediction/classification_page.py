@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from fedward_cli.prediction.ranked_page import RankedPage
 from fedward_imaging import outlines
 from fedward_protocol import classifier
-from fedward_protocol.decision import weighted
+from fedward_protocol.decision import predicted_class, weighted
 from fedward_protocol.plan import Data
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class HeatMapsPage(RankedPage):
         if (threshold := self._thresholds.get(target)) is not None:
             limit = classifier.show_probability(threshold)
             return f"Predicted: {names[position]}. The model gives {names[1]} {shown[1]}; the threshold is {limit}."
-        if (likeliest := classifier.predicted_class(probabilities, None)) != position:
+        if (likeliest := predicted_class(probabilities, None)) != position:
             cause = f"because of its weight. The most probable class is {names[likeliest]} ({shown[likeliest]})"
             return f"Predicted: {names[position]} ({shown[position]}), {cause}."
         others = (each for each in range(len(names)) if each != position)

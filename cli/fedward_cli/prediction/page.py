@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from fedward_cli.prediction.ranked_page import MOST_RESULTS as MOST_RESULTS
 from fedward_cli.prediction.ranked_page import RankedPage
 from fedward_imaging import outlines
 from fedward_protocol.scores.brats import spelt_out

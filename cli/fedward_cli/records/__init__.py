@@ -27,7 +27,6 @@ from fedward_cli.records.files import (
     Duration,
     Moment,
     Number,
-    Record,
     UnixTime,
     Value,
     parse,
@@ -35,14 +34,7 @@ from fedward_cli.records.files import (
 )
 from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Mean, Metrics, mean_over_sites, shown_metric
-from fedward_cli.records.preparation import (
-    Choice,
-    Configuration,
-    DataWarning,
-    Warnings,
-    read_configuration,
-    read_warnings,
-)
+from fedward_cli.records.preparation import Choice, Configuration, Warnings, read_configuration, read_warnings
 from fedward_cli.records.reading import read_result, scores_of
 from fedward_cli.records.result import (
     Classification,
@@ -58,6 +50,8 @@ from fedward_cli.records.result import (
 )
 from fedward_cli.records.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
 from fedward_cli.records.scores import SPLITS, CalibrationCurve, RocCurve, Score, Split
+from fedward_protocol.datasets.data_warnings import DataWarning
+from fedward_protocol.records import Record
 
 __all__ = [
     "Amount",

@@ -6,8 +6,9 @@ import math
 from pathlib import Path
 
 from fedward_cli.records.compared import ComparedScore
-from fedward_cli.records.files import BASELINES, Duration, Number, Record, parse
+from fedward_cli.records.files import BASELINES, Duration, Number, parse
 from fedward_cli.records.metrics import Metrics
+from fedward_protocol.records import Record
 
 _UNEQUAL_PATIENTS = (
     "Version 0.7 scored these trainings on different patients, so some differences have no interval. "

@@ -11,7 +11,7 @@ from typing import Any
 from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY
 from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes, with_derived
 from fedward_cli.records.files import LARGEST
-from fedward_cli.records.metrics import OF_SITES, split_name
+from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.overall_figures import has_overall_figure, has_overall_gain
 from fedward_cli.records.presence_scores import presence_scores
 from fedward_cli.records.result import Classification
@@ -25,7 +25,7 @@ from fedward_cli.records.scores import (
     Score,
     Split,
 )
-from fedward_cli.records.site_evaluation import SiteEvaluation as SiteEvaluation
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores.clinical import OF_LESIONS, clinical_measure
 from fedward_protocol.scores.estimates import heterogeneity, noisy, roc
@@ -33,7 +33,7 @@ from fedward_protocol.scores.estimates.calibration import calibration_coefficien
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_interval
 from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve, curve_error, decision_errors
-from fedward_protocol.scores.known_metrics import known_metric
+from fedward_protocol.scores.known_metrics import known_metric, split_name
 from fedward_protocol.scores.overall import mean_of_sites
 
 

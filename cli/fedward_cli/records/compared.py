@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from fedward_cli.records.files import Count, Duration, Record, Value
+from fedward_cli.records.files import Count, Duration, Value
 from fedward_cli.records.scores import OverlapState, Split
-from fedward_protocol.scores.presence import FALSE_ALARMS as FALSE_ALARMS
+from fedward_protocol.records import Record
 
 
 class ComparedScore(Record):

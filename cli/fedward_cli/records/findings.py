@@ -6,7 +6,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from fedward_cli.records.files import Record
+from fedward_protocol.records import Record
 from fedward_protocol.text import listed
 
 Severity = Literal["error", "warning", "note"]

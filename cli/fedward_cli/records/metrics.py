@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from fedward_cli.records.files import LARGEST, Count, Record, Value
+from fedward_cli.records.files import LARGEST, Count, Value
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.records import Record
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
-from fedward_protocol.scores.known_metrics import split_name as split_name
 from fedward_protocol.scores.overall import WITHHELD, mean_of_sites, mean_over_cases
 
 if TYPE_CHECKING:

@@ -8,11 +8,12 @@ from typing import Any
 
 from pydantic import Field
 
-from fedward_cli.records.files import CONFIGURATION, WARNINGS, Record, parse
+from fedward_cli.records.files import CONFIGURATION, WARNINGS, parse
 from fedward_cli.records.findings import Severity
-from fedward_protocol.datasets.data_warnings import DataWarning as DataWarning
+from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import TargetStatistics
+from fedward_protocol.records import Record
 from fedward_protocol.text import any_of, listed
 
 _NOTES = (

@@ -45,7 +45,8 @@ def scores_of(result: Result) -> tuple[Score, ...]:
 
     If the result stores none, as during a run, they are computed from the sites' validation means, without intervals.
     """
-    from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation  # slow: imports numpy
+    from fedward_cli.records.combined_evaluation import CombinedEvaluation
+    from fedward_cli.records.site_evaluation import SiteEvaluation
 
     if result.scores:
         return result.scores if result.has_derived_scores else of_earlier_release(result)

@@ -7,18 +7,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from fedward_cli.records.files import (
-    Amount,
-    AttemptNumber,
-    Count,
-    Duration,
-    Moment,
-    Number,
-    Record,
-    Value,
-)
+from fedward_cli.records.files import Amount, AttemptNumber, Count, Duration, Moment, Number, Value
 from fedward_cli.records.findings import Finding
-from fedward_cli.records.metrics import Metrics, split_name
+from fedward_cli.records.metrics import Metrics
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, SubgroupScore
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import show_choice
@@ -27,8 +18,9 @@ from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Ancestor
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.records import Record
 from fedward_protocol.scores import brats
-from fedward_protocol.scores.known_metrics import Direction, direction_of
+from fedward_protocol.scores.known_metrics import Direction, direction_of, split_name
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.tasks import TASKS, BuiltInTask
 

@@ -15,7 +15,6 @@ from fedward_cli.records.files import (
     Count,
     Duration,
     Number,
-    Record,
     UnixTime,
     Value,
     read_lines,
@@ -23,6 +22,7 @@ from fedward_cli.records.files import (
 from fedward_cli.records.metrics import Metrics
 from fedward_protocol.plan import Name
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.records import Record
 from fedward_protocol.scores.overall import is_outdated
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import ClassVar, Literal
 
-from fedward_cli.records.files import Amount, Count, Record, Value
+from fedward_cli.records.files import Amount, Count, Value
+from fedward_protocol.records import Record
 from fedward_protocol.scores.clinical import CLINICAL
 from fedward_protocol.scores.presence import BY_PRESENCE
 

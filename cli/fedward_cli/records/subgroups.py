@@ -8,9 +8,9 @@ from functools import reduce
 from operator import add
 from typing import Any
 
-from fedward_cli.records.combined_evaluation import SiteEvaluation
 from fedward_cli.records.overall_figures import may_select_subgroups
 from fedward_cli.records.scores import Split, SubgroupScore
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC

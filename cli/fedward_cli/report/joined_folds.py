@@ -6,10 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.folders.fold_tests import read_fold_test
 from fedward_cli.records import Score, read_configuration, scores_of
-from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
+from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_cli.report import wording
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition

@@ -18,11 +18,8 @@ from fedward_cli.records import (
     shown_metric,
 )
 from fedward_cli.report import charts, data, guarantees, overview, wording
-from fedward_cli.report.charts import Line as Line
-from fedward_cli.report.charts import Plot as Plot
-from fedward_cli.report.charts import plot as plot
+from fedward_cli.report.charts import Plot, plot
 from fedward_cli.report.evaluated import run_title
-from fedward_cli.report.examples import Example as Example
 from fedward_cli.report.examples import featured_examples, read_examples
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.missing_channels import missing_channels

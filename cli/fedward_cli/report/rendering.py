@@ -9,8 +9,8 @@ from pathlib import Path
 from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
 
 from fedward_cli.errors import visible
+from fedward_cli.folders.markdown import escape_markdown
 from fedward_cli.report import between_sites, classifier, guarantees, wording
-from fedward_cli.report.table import escape_markdown
 from fedward_protocol.files import replacing
 
 

@@ -9,7 +9,7 @@ from functools import cached_property
 from fedward_cli.records import SPLITS, Result, Score, Split, scores_of
 from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, confusions
 from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes
-from fedward_cli.records.metrics import OF_SITES, split_name
+from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, ScoreOfCases, ScoreOfPatients
 from fedward_cli.report import presence, wording
 from fedward_cli.report.table import UNKNOWN, Table
@@ -19,7 +19,7 @@ from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.clinical import CLINICAL, FALSE_LESIONS
-from fedward_protocol.scores.known_metrics import by_relevance, is_quality
+from fedward_protocol.scores.known_metrics import by_relevance, is_quality, split_name
 from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_ALARMS
 from fedward_protocol.scores.region_metrics import MEASURES, auxiliary_among
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.errors import printable
-from fedward_cli.folders.markdown import escape_markdown as escape_markdown
+from fedward_cli.folders.markdown import escape_markdown
 
 UNKNOWN = "–"
 

@@ -9,15 +9,14 @@ from datetime import timedelta
 
 from fedward_cli.records import Result, Score, Split
 from fedward_cli.records.derived import WITHIN_SITES
-from fedward_cli.records.metrics import OF_SITES, split_name
+from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import UNBOUNDED, OverlapState
 from fedward_cli.report import thresholds
-from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.classifier import show_threshold
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
-from fedward_protocol.scores.known_metrics import digits_of, known_metric, unit_of
+from fedward_protocol.scores.known_metrics import digits_of, known_metric, split_name, unit_of
 from fedward_protocol.text import listed
 
 APPROXIMATELY = "≈"

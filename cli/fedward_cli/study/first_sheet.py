@@ -13,7 +13,7 @@ from fedward_cli.study import budgets
 from fedward_cli.study.subject import Subject
 from fedward_operator.site.record_claims import allows_claims
 from fedward_protocol.classifier import has_exact_head
-from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
+from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUT_FILE
 from fedward_protocol.kept_models import DEFAULT_KEEP
 from fedward_protocol.plan import Study
 from fedward_protocol.prediction_checks import sends_profiles

@@ -19,8 +19,9 @@ from fedward_cli.cluster.kubectl import ClusterError, kubectl
 from fedward_cli.cluster.trainer_states import TrainerState, trainer_states
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import SIMULATED_SITES, Folder, locked, runs_within
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import data_folders_of
-from fedward_cli.local.cohorts import earlier_runs, key_file
+from fedward_cli.local.cohorts import earlier_runs
 from fedward_cli.local.compare.simulated_sites import source_of_sites
 from fedward_cli.local.erasure import SiteFiles
 from fedward_cli.study.checked_records import datasets_with_record, delete_record, local_records
@@ -28,13 +29,13 @@ from fedward_imaging.importing.erasure import copies_in, state_folders
 from fedward_imaging.importing.report import CannotImportError
 from fedward_imaging.importing.state import PSEUDONYM, default_state, open_records
 from fedward_node.gateway.records import uses_of
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.datasets.cohort import PatientUse, key_id
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.cohort_search import Person
 from fedward_protocol.datasets.erasure import Cause, Content
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
+from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUT_FILE
 from fedward_protocol.datasets.opt_outs import names_in_line
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.files import digest_file

@@ -13,7 +13,7 @@ from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
 from fedward_cli.tasks import commands_of
 from fedward_operator.site.terms import describe_rules
-from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
+from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUT_FILE
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.required_filters import added_filter_warning
 from fedward_protocol.privacy.utility import filter_warning, learning_warning

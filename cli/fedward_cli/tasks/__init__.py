@@ -11,7 +11,6 @@ from typing import Any
 
 from fedward_cli.tasks import classification, segmentation
 from fedward_cli.tasks.row import TaskCommands
-from fedward_cli.tasks.row import Thresholds as Thresholds  # its released import path
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.applicability import fields_of_other_tasks
 from fedward_protocol.tasks import BuiltInTask, TaskName

@@ -19,7 +19,7 @@ from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
-from fedward_cli.terminal.cautions import findings as findings
+from fedward_cli.terminal.cautions import findings
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.text import listed
 

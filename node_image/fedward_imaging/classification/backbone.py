@@ -16,7 +16,6 @@ from safetensors.torch import load_file
 
 from fedward_imaging.classification.encoder import PictureEncoder
 from fedward_imaging.training.dinov2 import TIMM_NAME, in_colour, load_published
-from fedward_imaging.training.dinov2 import is_published as is_published
 from fedward_protocol.dinov2_sizes import LEVELS
 
 _IMAGENET_MEAN = (0.485, 0.456, 0.406)

@@ -24,15 +24,17 @@ from numpy.typing import NDArray
 from PIL import Image, ImageOps
 from safetensors.torch import load_file
 
-from fedward_imaging.classification.backbone import Backbone, is_published
+from fedward_imaging.arrays import Floats
+from fedward_imaging.classification.backbone import Backbone
 from fedward_imaging.classification.head import logits_of, pooled
 from fedward_imaging.classification.layers import Layers
 from fedward_imaging.classification.lesion_crop import crop_around, pictures_of_crop
-from fedward_imaging.classification.logistic import Floats, log_probabilities, patient_logits
+from fedward_imaging.classification.logistic import log_probabilities, patient_logits
 from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork, TunedHead
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets.voxels.lesion_box import largest_lesion
 from fedward_imaging.io.grids import Grid, coincide, nifti_affine
+from fedward_imaging.training.dinov2 import is_published
 from fedward_protocol.decision import predicted_class
 
 

@@ -17,13 +17,21 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from fedward_imaging.arrays import Floats
 from fedward_imaging.classification import head
 from fedward_imaging.classification.feature_rows import FeatureRows
-from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
 from fedward_imaging.classification.head_check import DEFAULT_LIMIT
-from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
+from fedward_imaging.classification.logistic import UNKNOWN, Classes, log_losses, residuals
 from fedward_protocol.classifier import SOLVER_MEMORY, rounds_per_penalty
-from fedward_protocol.linear_head import coarse_statistics, describes_scans, variances_of
+from fedward_protocol.linear_head import (
+    GRADIENT,
+    MEAN,
+    SQUARES,
+    Tensors,
+    coarse_statistics,
+    describes_scans,
+    variances_of,
+)
 
 _ANCHOR = "solver.anchor"
 """The tensor with the head's coefficients after the last L-BFGS step that was accepted."""

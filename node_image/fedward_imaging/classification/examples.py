@@ -28,12 +28,12 @@ from fedward_protocol.classifier import (
     given_thresholds,
     has_volumes,
     logit_counts,
-    predicted_class,
     show_class,
     show_probability,
     thresholds_by_target,
     weights_by_target,
 )
+from fedward_protocol.decision import predicted_class
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
 

@@ -8,14 +8,8 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.classification.logistic import Floats
-from fedward_protocol.linear_head import BIAS as BIAS
-from fedward_protocol.linear_head import GRADIENT as GRADIENT
-from fedward_protocol.linear_head import MEAN as MEAN
-from fedward_protocol.linear_head import SQUARES as SQUARES
-from fedward_protocol.linear_head import WEIGHT as WEIGHT
-from fedward_protocol.linear_head import Tensors as Tensors
-from fedward_protocol.linear_head import variances_of
+from fedward_imaging.arrays import Floats
+from fedward_protocol.linear_head import BIAS, MEAN, SQUARES, WEIGHT, Tensors, variances_of
 
 
 def first_head(features: int, logits: int) -> Tensors:

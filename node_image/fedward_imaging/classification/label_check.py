@@ -11,7 +11,8 @@ from typing import Any
 
 import numpy as np
 
-from fedward_imaging.classification.logistic import Floats, log_probabilities
+from fedward_imaging.arrays import Floats
+from fedward_imaging.classification.logistic import log_probabilities
 from fedward_imaging.datasets.cases import TRAINING
 from fedward_imaging.datasets.classified_cases import Example
 from fedward_imaging.datasets.job_cases import Listed

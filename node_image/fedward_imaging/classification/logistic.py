@@ -12,7 +12,7 @@ from typing import TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.arrays import Floats as Floats
+from fedward_imaging.arrays import Floats
 
 UNKNOWN = -1
 

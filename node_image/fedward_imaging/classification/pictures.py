@@ -13,7 +13,6 @@ from fedward_imaging.classification.lesion_crop import crop_around, pictures_of_
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets.voxels.scans import Images, Scan
 from fedward_imaging.training.dimensions import check_dimensions
-from fedward_imaging.training.dinov2 import in_colour as in_colour
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Normalization, Plan

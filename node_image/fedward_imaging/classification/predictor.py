@@ -11,11 +11,12 @@ from typing import TypeVar
 import numpy as np
 import torch
 
+from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.head_check import check_of_head
 from fedward_imaging.classification.heat_maps import HeatMap, class_direction, heat_map
 from fedward_imaging.classification.inference import LinearClassifier, load_classifier
 from fedward_imaging.classification.lesion_window import read_window
-from fedward_imaging.classification.logistic import Floats, log_probabilities, patient_logits
+from fedward_imaging.classification.logistic import log_probabilities, patient_logits
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
@@ -26,6 +27,7 @@ from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.plausibility import ScanNote, unlike_training
 from fedward_imaging.training.prediction_device import PredictionDevice
 from fedward_protocol import classifier
+from fedward_protocol.decision import predicted_class
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -110,7 +112,7 @@ class Predictor:
         predicted = []
         for target, classes in enumerate(classifier.classes_of(self._plan.data)):
             threshold = self._thresholds.get(target)
-            position = classifier.predicted_class(probabilities[target], threshold, self._weights.get(target))
+            position = predicted_class(probabilities[target], threshold, self._weights.get(target))
             predicted.append(classes[position])
         return Prediction(
             predicted, [of_target.tolist() for of_target in probabilities], [], logits=tuple(logits.tolist())

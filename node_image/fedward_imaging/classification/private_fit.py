@@ -15,12 +15,12 @@ from collections.abc import Callable, Sequence
 
 import numpy as np
 
+from fedward_imaging.arrays import Floats
 from fedward_imaging.classification import head
 from fedward_imaging.classification.feature_rows import FeatureRows
-from fedward_imaging.classification.head import MEAN, Tensors
-from fedward_imaging.classification.logistic import Classes, Floats, residuals
-from fedward_imaging.training.private_mean import Noise as Noise
-from fedward_imaging.training.private_mean import private_mean
+from fedward_imaging.classification.logistic import Classes, residuals
+from fedward_imaging.training.private_mean import Noise, private_mean
+from fedward_protocol.linear_head import MEAN, Tensors
 from fedward_protocol.plan import Plan
 
 _MAX_MEAN_ROUNDS = 4

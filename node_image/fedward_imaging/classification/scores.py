@@ -12,17 +12,12 @@ import numpy as np
 
 import fedward
 from fedward.scores import CaseScores
+from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.cases import classes_in
-from fedward_imaging.classification.logistic import (
-    UNKNOWN,
-    Classes,
-    Floats,
-    log_losses,
-    log_probabilities,
-    patient_logits,
-)
+from fedward_imaging.classification.logistic import UNKNOWN, Classes, log_losses, log_probabilities, patient_logits
 from fedward_imaging.datasets.classified_cases import Example
-from fedward_protocol.classifier import logit_counts, predicted_class, scored_classes, weights_by_target
+from fedward_protocol.classifier import logit_counts, scored_classes, weights_by_target
+from fedward_protocol.decision import predicted_class
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 

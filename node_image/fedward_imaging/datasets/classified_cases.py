@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import Any, Generic
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
-from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.job_cases import Split, cases_of_job
-from fedward_imaging.datasets.opening import CheckedDataset, PlacedCase, open_dataset
+from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
+from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.patient_classes import (
     check_patient_classes,
     check_patients_are_declared,

@@ -40,6 +40,7 @@ from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of, without_ending
 from fedward_protocol.datasets.consent_columns import dissent_in, is_named_for_consent
+from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.datasets.unopened import RESTORE, why_unopened
@@ -48,7 +49,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
 _REPAIR = "repair or restore the file, or remove it if it does not apply"
-_DECLARING_COLUMNS = (columns.PATIENT, columns.PERHAPS_PATIENT, columns.ACCESSION, columns.SPLIT, columns.PERHAPS_SPLIT)
+_DECLARING_COLUMNS = (PATIENT, columns.PERHAPS_PATIENT, columns.ACCESSION, columns.SPLIT, columns.PERHAPS_SPLIT)
 _PROTECTING_KEYS = ("patientpattern", "patientcolumn", "patientfolder", "setaside", "splitfrom")
 """The keys of dataset.json that count as Fedward's in any spelling, because patients depend on them."""
 _PLACING_KEYS = frozenset(
@@ -233,7 +234,7 @@ def _describes_patients(description: Description, headings: Sequence[str]) -> bo
     """Return whether dataset.json declares patients. `headings` are the columns of the tables that it names."""
     if description.patients or description.patient_pattern or description.patient_level:
         return True
-    return "patient" in description.columns or any(columns.has_role(name, columns.PATIENT) for name in headings)
+    return "patient" in description.columns or any(has_role(name, PATIENT) for name in headings)
 
 
 def _read_named_tables(description: Description, files: Sequence[Path]) -> list[str]:
@@ -260,7 +261,7 @@ def _with_label_tables(found: DeclaredFiles, files: Sequence[Path], description:
                 raise
             has_classes = found.has_damaged_classes or any(map(columns.is_key, headings))
             found = replace(found, foreign=(*found.foreign, path), has_damaged_classes=has_classes)
-        if any(columns.has_role(name, columns.PATIENT) for name in headings):
+        if any(has_role(name, PATIENT) for name in headings):
             found = replace(found, has_patient_table=True)
     return found
 
@@ -272,7 +273,7 @@ def _has_other_purpose(path: Path, headings: Sequence[str]) -> bool:
     if len(headings) == 1:
         # A single column relates no scan to a patient.
         return True
-    return not any(columns.has_role(name, role) for name in headings for role in _DECLARING_COLUMNS)
+    return not any(has_role(name, role) for name in headings for role in _DECLARING_COLUMNS)
 
 
 def _has_cells(workbook: Path) -> bool:

@@ -12,7 +12,7 @@ from statistics import mode
 from typing import Any, Generic
 
 from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, T
-from fedward_imaging.datasets.opening import CheckedDataset, PlacedCase
+from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
 from fedward_protocol.datasets.enrolment import Candidate, EarlierCases
 from fedward_protocol.datasets.small_groups import is_small_group

@@ -15,7 +15,8 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.description import read_description
 from fedward_imaging.datasets.legend.declared import declaration_of
-from fedward_imaging.datasets.opening import Dataset, open_dataset
+from fedward_imaging.datasets.opened import Dataset
+from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.refusals import OnlyClassesError, UndescribedError, at_site, setting
 from fedward_imaging.datasets.regions import BRATS_REGIONS, check_labels
 from fedward_imaging.datasets.selection import Selection

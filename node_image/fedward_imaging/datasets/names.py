@@ -7,7 +7,6 @@ from collections.abc import Iterable, Sequence
 
 from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
 from fedward_protocol.datasets.channels import channel_name
-from fedward_protocol.datasets.channels import is_ct as is_ct
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 

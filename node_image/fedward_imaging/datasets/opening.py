@@ -16,14 +16,11 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Case, Folder, Notice, T
 from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import invalid
-from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
+from fedward_imaging.datasets.discovery.label_free import find_unlabelled
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.opened import (
-    CheckedDataset,
     Dataset,
-    DeclaredCase,
     Exclusion,
-    PlacedCase,
     Reader,
     find_folder,
 )
@@ -40,25 +37,6 @@ from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
-
-__all__ = [
-    "CheckedDataset",
-    "Dataset",
-    "DeclaredCase",
-    "Exclusion",
-    "PlacedCase",
-    "Reader",
-    "case_reader",
-    "find_folder",
-    "find_labels",
-    "find_scan_patients",
-    "has_no_labels",
-    "notices_for_program",
-    "open_dataset",
-    "open_without_labels",
-    "recorded_reader",
-    "scan_reader",
-]
 
 
 def open_dataset(root: Path, selection: Selection) -> Dataset:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
-from fedward_imaging.datasets.opening import CheckedDataset, PlacedCase
+from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_protocol.reasons import Reason

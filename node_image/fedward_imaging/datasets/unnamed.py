@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.cases import Folder, Notice, T
-from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL
 from fedward_imaging.datasets.legend.inference import FOREGROUND
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data

@@ -10,10 +10,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.dicom.geometry import Layout
-from fedward_imaging.io.grids import is_same_grid
-from fedward_imaging.io.regridding import inside, regrid
-
-__all__ = ["inside", "is_same_grid", "regrid", "straighten"]
 
 
 def straighten(values: NDArray[Any], layout: Layout, background: float) -> NDArray[Any]:

@@ -24,6 +24,7 @@ from pydicom.valuerep import format_number_as_ds
 from fedward_imaging.dicom.attributes import Attributes, read_attributes
 from fedward_imaging.dicom.results import (
     PURPOSE,
+    Algorithm,
     files_by_series,
     frame_of_reference,
     frame_reference,
@@ -31,7 +32,6 @@ from fedward_imaging.dicom.results import (
     new_series,
     study_of,
 )
-from fedward_imaging.dicom.results import Algorithm as Algorithm
 from fedward_imaging.dicom.stacks import Stack
 from fedward_imaging.io.grids import LPS_TO_RAS
 

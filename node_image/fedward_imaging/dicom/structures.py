@@ -10,8 +10,7 @@ from numpy.typing import NDArray
 from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.errors import DicomError, parsing
 from fedward_imaging.dicom.headers import Header
-from fedward_imaging.dicom.references import Images
-from fedward_imaging.dicom.references import References as References
+from fedward_imaging.dicom.references import Images, References
 from fedward_imaging.dicom.rtstruct import RtStruct
 from fedward_imaging.dicom.sections import Drawing, lies_beyond, paint
 from fedward_imaging.dicom.seg import Seg

@@ -18,9 +18,10 @@ from typing import Any
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source, open_source
 from fedward_imaging.dicom.headers import Header, SeriesInfo, read_header
+from fedward_imaging.dicom.references import References
 from fedward_imaging.dicom.scattered import join_scattered
 from fedward_imaging.dicom.series import Series, group_series
-from fedward_imaging.dicom.structures import References, read_structures
+from fedward_imaging.dicom.structures import read_structures
 from fedward_imaging.importing.report import ImportReport, Progress
 from fedward_imaging.importing.studies import are_one_volume, complement_each_other, kind_key, sitting_key, study_key
 from fedward_imaging.importing.workers import CRASHED, Workers

@@ -7,7 +7,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
-from fedward_imaging.datasets.names import is_ct, plain_channel
+from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.photographs import PHOTOGRAPHS, UNSPECIFIC_MODALITIES
@@ -18,6 +18,7 @@ from fedward_imaging.dicom.volumes import Volume, read_colour_channels, read_vol
 from fedward_imaging.importing.rules import Rules, SeriesRule
 from fedward_imaging.io.grids import SAME_SIZE, is_same_grid
 from fedward_imaging.io.regridding import choose_grid_channel
+from fedward_protocol.datasets.channels import is_ct
 
 Scan = dict[str, Stack]
 """The images of each channel; the first gives the grid."""

@@ -30,6 +30,7 @@ from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import CASE_NAME
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.identifiers import caseless, loose
+from fedward_protocol.datasets.name_index import PATIENT
 from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
@@ -312,7 +313,7 @@ def read_hospital_table(path: Path, targets: Sequence[str], classes: Wanted | No
     """
     try:
         table = read_label_table(path, targets)
-        patient = columns.only_column(table, columns.columns_with(table, columns.PATIENT), "the patient")
+        patient = columns.only_column(table, columns.columns_with(table, PATIENT), "the patient")
         accession = columns.only_column(table, columns.columns_with(table, columns.ACCESSION), "the accession number")
         if patient is None and accession is None:
             detail = f'has no column "patient_id" or "accession_number" in line {table.header.line}'

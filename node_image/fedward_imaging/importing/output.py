@@ -21,11 +21,9 @@ from fedward_imaging.importing.conversion import ENDING
 from fedward_imaging.importing.declarations import MERGED, Declarations
 from fedward_imaging.importing.edits import Edits, file_digest, have_same_content
 from fedward_imaging.importing.people import People
-from fedward_imaging.importing.people import patient_of as patient_of
 from fedward_imaging.importing.report import ImportReport
 from fedward_imaging.importing.rules import Rules
-from fedward_imaging.importing.state import READER as READER
-from fedward_imaging.importing.state import ImportedCase, State
+from fedward_imaging.importing.state import READER, ImportedCase, State
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.files import write_file

@@ -29,12 +29,12 @@ from fedward_imaging.importing.classes import (
 )
 from fedward_imaging.importing.conversion import Outcome, Task, convert
 from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
-from fedward_imaging.importing.output import READER, Output, is_of_earlier_reader
+from fedward_imaging.importing.output import Output, is_of_earlier_reader
 from fedward_imaging.importing.people import People
 from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_imaging.importing.review import UNLABELLED, reviewed_cases
 from fedward_imaging.importing.rules import Rules
-from fedward_imaging.importing.state import FINDINGS, ImportedCase, State, open_state
+from fedward_imaging.importing.state import FINDINGS, READER, ImportedCase, State, open_state
 from fedward_imaging.importing.withdrawals import leave_out_withdrawn
 from fedward_imaging.importing.workers import CRASHED, Workers
 from fedward_protocol.datasets.classes import class_name

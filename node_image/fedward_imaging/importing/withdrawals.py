@@ -12,8 +12,9 @@ from fedward_imaging.importing.output import Output
 from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import downloads_in
 from fedward_protocol.datasets.name_index import Named
+from fedward_protocol.datasets.opt_out_files import FILE
 from fedward_protocol.datasets.opt_out_matching import Matches, match_lines
-from fedward_protocol.datasets.opt_outs import FILE, Line, UnreadableOptOutsError, read_opt_outs
+from fedward_protocol.datasets.opt_outs import Line, UnreadableOptOutsError, read_opt_outs
 
 _STILL_THERE = "the dataset still has a case of a patient who has opted out; delete its files"
 

@@ -14,7 +14,7 @@ import math
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from fedward_imaging.arrays import Floats as Floats
+from fedward_imaging.arrays import Floats
 
 _WEIGHT = 0.01
 """The weight that starts each row of statistics. It is small, so that the rows add little to the norm of an update."""

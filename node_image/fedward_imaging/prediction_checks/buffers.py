@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 import torch
 
+from fedward_imaging.arrays import Floats
 from fedward_imaging.prediction_checks import limits, profile
-from fedward_imaging.prediction_checks.averaged_rows import Floats
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import COVARIANCE_PROFILE_LENGTH, PROFILES, SCAN_PROFILE, VALIDATION_PROFILE
 

@@ -28,7 +28,8 @@ from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax, volume_patch
 from fedward_imaging.segmentation.tiles import TiledVolume, tile_arrays
-from fedward_imaging.training.cache import Arrays, Cache
+from fedward_imaging.training.cache import Cache
+from fedward_imaging.training.case_files import Arrays
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan import Plan

@@ -32,7 +32,6 @@ from fedward_imaging.segmentation.instance_norm import keeping_channels_last
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
-from fedward_imaging.segmentation.preprocessing import OVERLAP
 from fedward_imaging.segmentation.probabilities import NEGLIGIBLE, Probabilities
 from fedward_imaging.segmentation.resampling import cut, resample, source_box
 from fedward_imaging.segmentation.specification import is_softmax, output_names, slice_axis, slice_plane, volume_patch
@@ -40,6 +39,7 @@ from fedward_imaging.training.device import free_gpu_memory, half_precision, mix
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
+from fedward_protocol.window_sizes import OVERLAP
 
 MOST_LOGITS = 3 * 2**28
 """The most logits held at once (3 GiB). The memory budget may lower the limit, and a large GPU may raise it."""

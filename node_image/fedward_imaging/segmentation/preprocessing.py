@@ -7,7 +7,6 @@ from typing import Any, TypeAlias
 from fedward_autoconfig.footprint import target_spacing
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
-from fedward_protocol.window_sizes import OVERLAP as OVERLAP
 
 Step: TypeAlias = tuple[str, dict[str, Any]]
 

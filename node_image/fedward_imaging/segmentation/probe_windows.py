@@ -21,7 +21,8 @@ from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, cases_of, 
 from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe, Features
 from fedward_imaging.segmentation.inference import slices_of, window_boxes
 from fedward_imaging.segmentation.resampling import cut
-from fedward_imaging.training.cache import Arrays, Cache
+from fedward_imaging.training.cache import Cache
+from fedward_imaging.training.case_files import Arrays
 from fedward_protocol.plan import Plan
 
 _WINDOWS_PER_STRATUM = 4

@@ -10,10 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import Notice, notice_about
-from fedward_imaging.datasets.names import is_ct
 from fedward_imaging.survey.drawings import Drawing
 from fedward_imaging.survey.edges import better_fit
 from fedward_imaging.survey.statistics import MeasuredCase
+from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.text import listed
 

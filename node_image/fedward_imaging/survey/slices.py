@@ -9,11 +9,7 @@ import numpy as np
 from PIL import Image
 
 from fedward_imaging.datasets.voxels.scans import Scan
-from fedward_imaging.outlines import PLANES as PLANES
-from fedward_imaging.outlines import Colour as Colour
-from fedward_imaging.outlines import Outline, as_pixels, draw, fullest_slice
-from fedward_imaging.outlines import colour as colour
-from fedward_imaging.outlines import grey_picture as grey_picture
+from fedward_imaging.outlines import PLANES, Colour, Outline, as_pixels, draw, fullest_slice
 from fedward_imaging.survey.measurements import mask_of
 
 EDGE = 320

@@ -11,10 +11,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.names import is_ct
 from fedward_imaging.datasets.regions import share_values
 from fedward_imaging.survey.measurements import Measurement
 from fedward_imaging.survey.scales import find_specks, judge_image_sizes
+from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
 

@@ -16,7 +16,6 @@ from typing import Any
 from fedward_autoconfig.footprint import PREPARATION_SHARE, volume_gib
 from fedward_imaging.memory import available_memory, has_memory_limit, memory_budget
 from fedward_imaging.training.case_files import (
-    OVERFLOW_FOLDER,
     Arrays,
     lasting_folder,
     map_arrays,
@@ -26,8 +25,6 @@ from fedward_imaging.training.case_files import (
     write_case,
 )
 from fedward_protocol.quantities import CACHE_BYTES, CACHE_OVERFLOW_BYTES, read_variable
-
-__all__ = ["LIMIT", "OVERFLOW_FOLDER", "Arrays", "Cache", "available_memory", "is_cached"]
 
 LIMIT = CACHE_BYTES
 """Environment variable with the most bytes on disk, for volumes whose limit the file system does not show."""

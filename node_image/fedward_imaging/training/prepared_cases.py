@@ -19,12 +19,13 @@ from fedward_imaging.datasets.check_cache.encoding import decode, encode
 from fedward_imaging.datasets.check_cache.versions import digest_of
 from fedward_imaging.datasets.job_cases import preview_splits
 from fedward_imaging.datasets.names import wanted_channels
-from fedward_imaging.datasets.opening import CheckedDataset, Dataset
+from fedward_imaging.datasets.opened import CheckedDataset, Dataset
 from fedward_imaging.datasets.voxels.checks import check_case, check_each, has_same_voxels
 from fedward_imaging.datasets.voxels.recorded_checks import Facts, key_of_case
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
 from fedward_imaging.memory import memory_limit, memory_within_limit
-from fedward_imaging.training.cache import Arrays, Cache
+from fedward_imaging.training.cache import Cache
+from fedward_imaging.training.case_files import Arrays
 from fedward_imaging.training.threads import one_torch_thread
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError

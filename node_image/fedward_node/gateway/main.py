@@ -19,7 +19,7 @@ from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.calls.service import Gateway
 from fedward_node.gateway.integrity.guarded_log import GuardedLog, Paths
 from fedward_node.gateway.metrics import Metrics
-from fedward_node.gateway.readiness import find_problem as find_problem  # its released import path
+from fedward_node.gateway.readiness import find_problem
 from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_protocol import logs, probes
 from fedward_protocol.logs import LogThrottle

@@ -11,10 +11,9 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from fedward_node.gateway.budgets.accounting import DEFAULT_DELTA
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.integrity.policies import Policies
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.erasure import Holdings, PendingRecords, RequestedErasures, StoredJob
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_protocol.datasets.cohort_names import NameQuery
@@ -23,6 +22,7 @@ from fedward_protocol.datasets.erasure import Cause, Selection, erased_record
 from fedward_protocol.datasets.held_out import CohortCounts, is_held_out_intact
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
+from fedward_protocol.privacy.loss import DEFAULT_DELTA
 from fedward_protocol.stripped_copies import digests_of_copies
 
 

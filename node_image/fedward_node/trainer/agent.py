@@ -42,7 +42,6 @@ from fedward_node.trainer.session import (
 from fedward_node.trainer.state import State
 from fedward_node.trainer.task_runner import TaskRunner
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING, Throughput
-from fedward_node.trainer.throughput import WINDOW_S as WINDOW_S
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.encodings.updates import Difference, write_update

@@ -8,7 +8,8 @@ from dataclasses import replace
 import numpy as np
 
 from fedward.scores import CaseScores
-from fedward_protocol.classifier import given_thresholds, predicted_class, scored_classes, weights_by_target
+from fedward_protocol.classifier import given_thresholds, scored_classes, weights_by_target
+from fedward_protocol.decision import predicted_class
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
 

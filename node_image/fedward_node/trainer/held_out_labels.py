@@ -13,7 +13,8 @@ from collections.abc import Iterator, Mapping
 import numpy as np
 
 from fedward.scores import CaseScores
-from fedward_protocol.classifier import classes_of, predicted_class, scored_classes, weights_by_target
+from fedward_protocol.classifier import classes_of, scored_classes, weights_by_target
+from fedward_protocol.decision import predicted_class
 from fedward_protocol.label_check.doubts import class_note
 from fedward_protocol.label_check.evidence import label_names
 from fedward_protocol.label_check.findings import Findings

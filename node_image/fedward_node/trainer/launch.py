@@ -16,8 +16,9 @@ from pathlib import Path
 
 from fedward import forkserver
 from fedward.__main__ import FAILURE
-from fedward.client import VARIABLE, Job
 from fedward.crash_place import read_place
+from fedward.job_file import Job
+from fedward.job_state import VARIABLE
 from fedward_protocol.crashes import CrashedError
 from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
 from fedward_protocol.plan import Plan

@@ -23,7 +23,6 @@ from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_node.trainer.isolation import check_isolation
-from fedward_node.trainer.isolation import wait_for_isolation as wait_for_isolation  # its released import path
 from fedward_node.trainer.launch import create_first_model
 from fedward_node.trainer.program import FreshPodError, ProgramProcess
 from fedward_protocol import job_token, logs

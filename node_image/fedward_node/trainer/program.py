@@ -20,12 +20,11 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
-from fedward.client import Job
+from fedward.job_file import Job
 from fedward.scores import CaseScores
 from fedward.sockets import socket_root
 from fedward_node.trainer.gpu import require_allocated_gpus
 from fedward_node.trainer.launch import EndedError, command, program_environment
-from fedward_node.trainer.launch import create_first_model as create_first_model
 from fedward_node.trainer.watchdog import Watchdog, least_silence_s
 from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import Encoding, Plan, seed_of

@@ -44,9 +44,6 @@ from fedward_operator.api.schemas import Schema, structural
 from fedward_operator.api.site import FederatedSiteSpec, FederatedSiteStatus
 from fedward_protocol.plan import FedAvg
 
-__all__ = ["CustomResource", "KINDS", "Schema", "definition", "structural"]
-
-
 _AGGREGATION = "spec.aggregation"
 _ENCODING = "spec.transport.encoding"
 _CONFIGURED = (

@@ -20,54 +20,14 @@ from fedward_operator.api.typed_dicts import FederatedJobDict, FederatedSiteDict
 from fedward_operator.hub.backup import job_uid
 from fedward_operator.hub.children import (
     AGGREGATOR,
-    PORT,
     TRACKER,
     Owner,
-    child_manifest,
-    owner_labels,
-    pod_labels,
-    pod_selector,
 )
-from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
 from fedward_operator.kube.informer import Cache, Key, key_of
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.manifests import Manifest
 from fedward_operator.naming import HEARTBEAT, LABEL_COMPONENT, LABEL_SIDE, LABEL_UID, MEMBER, SIGNER
-
-__all__ = [
-    "AGGREGATOR",
-    "AccountView",
-    "ChildView",
-    "FederatedJobView",
-    "HEARTBEAT_TIMEOUT",
-    "Heartbeat",
-    "HubCaches",
-    "HubSettings",
-    "HubSiteJobView",
-    "OF_SITES",
-    "OwnedView",
-    "Owner",
-    "PORT",
-    "SigningRequest",
-    "SiteView",
-    "TRACKER",
-    "WATCHED",
-    "child_manifest",
-    "network_policy_hash",
-    "own",
-    "owner_labels",
-    "pod_labels",
-    "pod_selector",
-    "service_content",
-    "view_child",
-    "view_federated_job",
-    "view_heartbeat",
-    "view_secret",
-    "view_signing_request",
-    "view_site",
-    "view_site_job",
-]
 
 HEARTBEAT_TIMEOUT = timedelta(seconds=15)
 """A site counts as connected for this long after its last heartbeat."""

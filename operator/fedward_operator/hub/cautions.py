@@ -10,11 +10,12 @@ from typing import Any
 from fedward_autoconfig.classification.rules import TOO_SHORT_FOR_A_HEAD
 from fedward_autoconfig.classification.targets import names_show_positive
 from fedward_autoconfig.duration import short_deadline_warning
-from fedward_autoconfig.inheritance import EarlierModel, contradictions
+from fedward_autoconfig.inheritance import contradictions
 from fedward_autoconfig.initial_weights import assumed_channels
 from fedward_autoconfig.inputs.channels import unused_channels
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice, show_names
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.methods import incomplete_fedbn_warning
 from fedward_autoconfig.training.score_noise import exact_scores_warning

@@ -9,38 +9,15 @@ from fedward_operator import conditions, reasons
 from fedward_operator.api.job import quorum_of
 from fedward_operator.api.typed_dicts import RepeatedRoundDict
 from fedward_operator.conditions import find
-from fedward_operator.hub.observed import ENDED, Decision, Observed, PlanNotes, Stage, Tracker
+from fedward_operator.hub.observed import Decision, Observed, Stage
 from fedward_operator.hub.status import (
-    LOGGED,
-    NOT_LOGGED,
-    NOT_OFFERED,
-    build_status,
-    invalid_status,
     is_tracking_settled,
-    tracked_condition,
 )
 from fedward_operator.pods import JobView, Problem, diagnose, find_stranded
 from fedward_operator.replacements import Replacement, plan_replacement
 from fedward_protocol.plan.evaluation import quorum_sites
 from fedward_protocol.reasons import Reason
 from fedward_protocol.rpc import FINAL_STATES
-
-__all__ = [
-    "Decision",
-    "ENDED",
-    "LOGGED",
-    "NOT_LOGGED",
-    "NOT_OFFERED",
-    "Observed",
-    "PlanNotes",
-    "Stage",
-    "Tracker",
-    "build_status",
-    "decide",
-    "invalid_status",
-    "is_tracking_settled",
-    "tracked_condition",
-]
 
 START_OVER = "To start over, delete the job and apply its original file"
 

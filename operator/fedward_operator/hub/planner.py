@@ -11,9 +11,9 @@ from datetime import datetime
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
-from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.segmentation.healthy_cohorts import drift_warnings, label_counts, lack_of_findings
 from fedward_autoconfig.spec.capabilities import Capability
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata, show_duration
 from fedward_operator.api.job import (

@@ -11,12 +11,11 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
-from fedward_autoconfig.inheritance import EarlierModel, Inheritance, inherit
+from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import Capabilities, Obstacle
 from fedward_autoconfig.spec.draft import Effort
-from fedward_autoconfig.spec.earlier import UnfitModelError
-from fedward_operator.api.common import parse_quantity
+from fedward_autoconfig.spec.earlier import EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, task_rules
 from fedward_operator.hub.defaults import direction_for, training_of, with_possible_profile
@@ -39,6 +38,7 @@ from fedward_protocol.plan import (
 )
 from fedward_protocol.plan.evaluation import MOST_METRICS, needed_metrics, quorum_sites, training_sites
 from fedward_protocol.privacy import score_noise, shared_noise
+from fedward_protocol.quantities import parse_quantity
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 """The size limit of a plan. It leaves room for the job token, which shares a Secret with it at a hospital."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from fedward_autoconfig import Choice
-from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.spec.capabilities import Capabilities, Capability
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_protocol.plan.evaluation import training_sites
 

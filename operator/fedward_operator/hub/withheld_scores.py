@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.small_sites import SiteSize, Split, chance_of_scores, chances_of_regions
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.typed_dicts import SiteOutlookDict
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.split_sizes import SplitSizes

@@ -18,7 +18,6 @@ from datetime import UTC, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 
 from fedward_operator import reasons
-from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import Privacy, Schedule, SitePolicySpec, Volume
 from fedward_operator.site.placement import covers, gpu_resource, node_selector_of, priority_class_of, tolerations_of
@@ -31,6 +30,7 @@ from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import score_noise, shared_noise
 from fedward_protocol.privacy.composition import excess, planned_loss
+from fedward_protocol.quantities import parse_quantity
 from fedward_protocol.reasons import Reason, describe
 
 

@@ -52,8 +52,7 @@ from fedward_operator.site.decide import (
 from fedward_operator.site.disk import compare_disk
 from fedward_operator.site.isolation import TRAINER
 from fedward_operator.site.kept_studies import KeptStudies
-from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
-from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError, keep_network_policies
+from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
 from fedward_operator.site.retention import find_expiry, kept_until
 from fedward_operator.site.status import build_status
@@ -62,18 +61,6 @@ from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.job_token import StudyScope
 from fedward_protocol.plan import Plan
-
-__all__ = [
-    "ObservedSiteJob",
-    "RETRY_REFUSED_S",
-    "SiteJobDecision",
-    "SiteJobReconciler",
-    "SiteJobStage",
-    "build_status",
-    "decide",
-    "find_outcome",
-    "keep_network_policies",
-]
 
 _log = logging.getLogger(__name__)
 

@@ -16,7 +16,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fedward_autoconfig.footprint import CACHE_SHARE
 from fedward_operator import naming
-from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import Dataset, SitePolicySpec, StateVolume, Volume
 from fedward_operator.conditions import show_time
@@ -41,6 +40,7 @@ from fedward_protocol.datasets.inspection import (
 )
 from fedward_protocol.job_token import StudyScope, sign
 from fedward_protocol.plan import JobIdentity, Plan
+from fedward_protocol.quantities import parse_quantity
 
 REFUSED = 4
 """Exit code of a trainer or inspection that would fail again."""

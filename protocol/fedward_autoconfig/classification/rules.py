@@ -31,7 +31,6 @@ from fedward_autoconfig.training.private_sums import choose_secure_sum, signal_t
 from fedward_autoconfig.training.samples import Samples
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.classifier import (
-    COLOURS,
     FIRST_STEP,
     HEAD_COPIES,
     MULTI_LEVEL_DEPTH,
@@ -43,6 +42,7 @@ from fedward_protocol.classifier import (
 )
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.patient_split import estimate_training
+from fedward_protocol.dinov2_sizes import COLOURS
 from fedward_protocol.networks.row import WholeBackbone
 from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
 from fedward_protocol.plan import Data, DifferentialPrivacy, Training

@@ -25,7 +25,6 @@ from fedward_autoconfig.segmentation.topology import Topology
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S, weight_bytes
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.classifier import (
-    COLOURS,
     HEAD_COPIES,
     architecture_of,
     has_exact_head,
@@ -34,6 +33,7 @@ from fedward_protocol.classifier import (
     logit_counts,
 )
 from fedward_protocol.datasets.statistics import DatasetSize, Statistics
+from fedward_protocol.dinov2_sizes import COLOURS
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.transport import is_rounded

@@ -14,6 +14,7 @@ from fedward_protocol.datasets.consent_columns import TABLES, find_dissent
 from fedward_protocol.datasets.name_index import has_role, without_decimals
 from fedward_protocol.datasets.opt_out_files import (
     DOCUMENTS,
+    FILE,
     OPT_OUT,
     SIMILAR,
     TEXTS,
@@ -21,7 +22,6 @@ from fedward_protocol.datasets.opt_out_files import (
     may_be_opt_out_list,
     shown_name,
 )
-from fedward_protocol.datasets.opt_out_files import FILE as FILE
 from fedward_protocol.datasets.pools import pooled_folders, pooled_name
 from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.reasons import Reason, RefusedError

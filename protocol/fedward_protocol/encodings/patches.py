@@ -18,7 +18,7 @@ from fedward_protocol.encodings.packed import BLOCK, PackedFile, write_packed
 from fedward_protocol.encodings.updates import Difference
 from fedward_protocol.files import FileDigest, refusing_when_full, replacing
 from fedward_protocol.plan import Encoding
-from fedward_protocol.plan.transport import is_rounded as is_rounded  # its released path
+from fedward_protocol.plan.transport import is_rounded
 from fedward_protocol.tensors import TensorFile, Values, blocks, writing
 
 MOST_CHANGED = 0.8

@@ -11,18 +11,11 @@ from fedward_protocol.plan import MOST_METRICS, MOST_REGIONS, is_metric_name
 from fedward_protocol.plan.evaluation import MOST_SUBGROUP_COLUMNS, MOST_SUBGROUPS
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.clinical import CLINICAL
-from fedward_protocol.scores.estimates.histograms import (
-    MOST_CELLS,
-    MOST_CLASSES,
-    MOST_MISTAKES,
-    Cell,
-    Group,
-    Histogram,
-    Mistake,
-)
+from fedward_protocol.scores.estimates.histograms import MOST_CELLS, MOST_MISTAKES, Cell, Group, Histogram, Mistake
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
+from fedward_protocol.scores.estimates.predictions import MOST_CLASSES
 from fedward_protocol.scores.estimates.rounding import RoundedSum
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
 from fedward_protocol.scores.presence import BY_PRESENCE

@@ -23,8 +23,8 @@ from fedward_cli.data.pooling import members_of, write_pool
 from fedward_cli.data.split import split_dataset
 from fedward_cli.folders.bundles import write_classifier_bundle
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.jobs.site_data import near_copies_of_program, survey_sites
-from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.local.overlap import overlap_with_ancestors
 from fedward_cli.local.request import Request
 from fedward_cli.main import app

@@ -2,7 +2,7 @@
 
 from tests.unit.autoconfig.factories import job_spec, named, site
 
-from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import capabilities_of, configured, resolve

@@ -4,9 +4,10 @@ import pytest
 from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, site
 
 from fedward_autoconfig import ConfigurationError, configure
-from fedward_autoconfig.inheritance import EarlierModel, inherit
+from fedward_autoconfig.inheritance import inherit
 from fedward_autoconfig.segmentation.rules import segmentation_cautions
 from fedward_autoconfig.spec.capabilities import Capabilities
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_protocol.datasets.statistics import LabelStatistics
 
 COMPLETE = site(channels=("t1n", "t2f", "t1c"))

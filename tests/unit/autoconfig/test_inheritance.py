@@ -5,7 +5,7 @@ from tests.unit.autoconfig.classification.factories import hospital
 from tests.unit.autoconfig.earlier_models import PICTURES, SCORES, TARGETS, VOLUMES, planned, trained
 from tests.unit.autoconfig.factories import channel, plan_for, site
 
-from fedward_autoconfig.inheritance import EarlierModel
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.hub.planning import UnresolvableError
 
 EXPLICIT = {"auto": None, "network": {}}

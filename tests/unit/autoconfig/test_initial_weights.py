@@ -7,13 +7,14 @@ from tests.unit.autoconfig.classification import factories as classifiers
 from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, site
 
 from fedward.initial import load_initial
-from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.initial_weights import without_later_names
-from fedward_imaging.classification import exact_fit, head
+from fedward_autoconfig.spec.earlier import EarlierModel
+from fedward_imaging.classification import exact_fit
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields, resolve
 from fedward_protocol.classifier import logit_counts
+from fedward_protocol.linear_head import BIAS, WEIGHT
 from fedward_protocol.plan import Model, Script
 from fedward_protocol.tensors import write_tensors
 
@@ -123,7 +124,7 @@ def test_a_linear_head_is_warned_of_the_sites_that_it_forgets(names, forgotten):
 
 
 def probabilities(tensors, classes):
-    logits = tensors[head.WEIGHT] @ [0.3, -1, 2, 0.5] + tensors[head.BIAS]
+    logits = tensors[WEIGHT] @ [0.3, -1, 2, 0.5] + tensors[BIAS]
     return dict(zip(classes, softmax([0, *logits] if len(classes) == 2 else logits), strict=True))
 
 
@@ -137,7 +138,7 @@ def test_classes_keep_their_odds_if_others_are_added_dropped_or_reordered(tmp_pa
     plan, _ = continued(earlier, hospital, data=targets(*after))
     trained, first = (exact_fit.first_tensors(4, *logit_counts(each.data)) for each in (earlier, plan))
     random = np.random.default_rng(0)
-    for name in (head.WEIGHT, head.BIAS):
+    for name in (WEIGHT, BIAS):
         trained[name][...] = random.normal(size=trained[name].shape)
     write_tensors(tmp_path / "model.safetensors", trained)
 

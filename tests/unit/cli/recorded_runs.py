@@ -10,8 +10,9 @@ from tests.unit.imaging.datasets.repeated_scans import picture_of
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import lineage_of
-from fedward_cli.local.cohorts import ensure_key, key_file
+from fedward_cli.local.cohorts import ensure_key
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection

@@ -21,6 +21,7 @@ from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol import job_token, rpc
 from fedward_protocol.pki import CertificateFolder, Identity, aggregator_name, gateway_name
 from fedward_protocol.plan import Data, Evaluation, JobIdentity, Model, Network, Plan, Privacy, Rounds, Transport
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import Server
 from fedward_protocol.tensors import Layout, encode_update
 from fedward_protocol.wire import federation_pb2 as pb
@@ -123,7 +124,7 @@ class Hub(FederationServicer):
         self.requests.append(request)
         self._changed.set()
         if request.digest not in self.models:
-            await rpc.abort(context, rpc.RefusedError(rpc.Reason.MODEL_UNKNOWN))
+            await rpc.abort(context, RefusedError(Reason.MODEL_UNKNOWN))
         model = self.models[request.digest]
         for count, start in enumerate(range(request.offset, len(model), MIB)):
             if count == self.fetch_fails_after:

@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 
 import fedward
-from fedward.client import VARIABLE, Job
+from fedward.job_file import Job
+from fedward.job_state import VARIABLE
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout, read_tensors, write_tensors
 from fedward_protocol.unexchanged_tensors import UnexchangedTensors

@@ -7,7 +7,7 @@ from tests.loading import load
 from tests.unit.node.trainer.brats_folders import brats
 
 import fedward
-from fedward import job_file
+from fedward.job_state import VARIABLE
 from fedward.preparation import Preparation, prepared_share
 from fedward_protocol.plan import Data
 
@@ -15,7 +15,7 @@ from fedward_protocol.plan import Data
 @pytest.fixture
 def state(tmp_path, monkeypatch):
     fedward.Job({}, "north", (), tmp_path).write(tmp_path / "job.json")
-    monkeypatch.setenv(job_file.VARIABLE, str(tmp_path / "job.json"))
+    monkeypatch.setenv(VARIABLE, str(tmp_path / "job.json"))
     fedward.job.cache_clear()
     yield tmp_path
     fedward.job.cache_clear()

@@ -4,8 +4,9 @@ import numpy as np
 import pytest
 
 import fedward
-from fedward.client import VARIABLE, Job
 from fedward.exchange import Exchange
+from fedward.job_file import Job
+from fedward.job_state import VARIABLE
 from fedward.models import arrays_of
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors

@@ -27,8 +27,6 @@ OWN_MODULES = {
 }
 """Besides the module in the network's row."""
 RELEASED = {
-    "fedward_protocol.networks.deprecated": None,
-    "fedward_protocol.moved": None,
     "fedward_autoconfig.spec.capabilities": {
         "'ResNetUNet'",
         "'MobileNetUNet'",

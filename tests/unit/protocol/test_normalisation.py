@@ -4,8 +4,9 @@ import numpy as np
 import pytest
 
 import fedward
-from fedward.client import VARIABLE, Job
 from fedward.exchange import Exchange
+from fedward.job_file import Job
+from fedward.job_state import VARIABLE
 from fedward_node.gateway.updates.filters import filter_update
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.plan import FedAvg, Krum, Model, NormClip, NormClippedMean

@@ -9,7 +9,6 @@ from pathlib import Path
 from statistics import fmean
 
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split, read_rounds, shown_metric
-from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.records.scores import OverlapState
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
@@ -22,6 +21,7 @@ from fedward_cli.report.wording import overlap_of, plural, split_term
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.means import UNLIMITED
 from fedward_protocol.scores.known_metrics import known_metric, split_name
+from fedward_protocol.scores.presence import FALSE_ALARMS
 from fedward_protocol.text import listed
 
 

@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split
-from fedward_cli.records.compared import FALSE_ALARMS
 from fedward_cli.report import wording
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.partition import LIMITS
@@ -16,6 +15,7 @@ from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of
+from fedward_protocol.scores.presence import FALSE_ALARMS
 from fedward_protocol.text import listed
 
 INTERVALS = (

@@ -10,8 +10,7 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Case, Folder, Notice, Unused, Volume, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.files import names_by_path
-from fedward_imaging.datasets.names import UNNAMED_CHANNEL as UNNAMED_CHANNEL
-from fedward_imaging.datasets.names import plain_channel, stem_of
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL, plain_channel, stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, PATIENT, SPLIT, Values
 from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.splits.lists.wording import cohort_split

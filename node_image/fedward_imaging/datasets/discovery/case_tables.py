@@ -24,6 +24,7 @@ from fedward_imaging.datasets.tables.table import Row, Table
 from fedward_imaging.datasets.tables.table_search import are_splits, declared_tables, readable_tables, table_split
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.samples import evenly
+from fedward_protocol.datasets import name_index
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
@@ -199,7 +200,7 @@ def _columns(table: Table, description: Description) -> dict[str, int]:
         for role, name in names.items()
         if columns.has_column(table, name)
     }
-    positions[PATIENT] = columns.column_for(table, PATIENT, columns.PATIENT, description)
+    positions[PATIENT] = columns.column_for(table, PATIENT, name_index.PATIENT, description)
     positions[SPLIT] = columns.column_for(table, SPLIT, columns.SPLIT, description)
     return {
         role: position

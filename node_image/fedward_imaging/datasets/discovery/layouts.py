@@ -13,11 +13,9 @@ from fedward_imaging.datasets.cases import (
     LISTED_FORMATS,
     MASKS_FORMAT,
     PAIRS_FORMAT,
-    Case,
     Folder,
     Labels,
     Notice,
-    Volume,
     notice_about,
 )
 from fedward_imaging.datasets.description import (
@@ -29,13 +27,12 @@ from fedward_imaging.datasets.description import (
     parse_description,
 )
 from fedward_imaging.datasets.discovery.automatic_labels import automatic_label_notices
-from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS, RELEASES, find_brats
+from fedward_imaging.datasets.discovery.brats import RELEASES, find_brats
 from fedward_imaging.datasets.discovery.listed import find_listed
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, find_masks, has_layers
 from fedward_imaging.datasets.files import image_files, versions, walk
-from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.refusals import OfferedDescription, UndescribedError
-from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
+from fedward_imaging.datasets.regions import painting_order, share_values
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.splits.patients import group_cases, with_distinct_patients
 from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
@@ -50,26 +47,9 @@ from fedward_imaging.datasets.tables.other_tables import check_declared_columns,
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.io.formats import ending_of
-from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
-
-__all__ = [
-    "BRATS_CHANNELS",
-    "BRATS_REGIONS",
-    "Case",
-    "Folder",
-    "Labels",
-    "Volume",
-    "channel_name",
-    "find_cases",
-    "is_ct",
-    "normal_name",
-    "region_names",
-    "walk",
-    "wanted_channels",
-]
 
 
 def find_cases(root: Path, wanted: str = "auto") -> Folder:

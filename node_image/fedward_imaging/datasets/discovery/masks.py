@@ -13,9 +13,9 @@ from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.files import distinct_images, names_by_path
 from fedward_imaging.datasets.legend.declared import numbered
-from fedward_imaging.datasets.names import is_ct, stem_of
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import NRRD, PICTURES, SEGMENTS, TIFF, ending_of
-from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError

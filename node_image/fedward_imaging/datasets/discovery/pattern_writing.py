@@ -15,9 +15,9 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import parse_description
-from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL, mask_files
+from fedward_imaging.datasets.discovery.case_list import mask_files
 from fedward_imaging.datasets.discovery.described import described_cases
-from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, GROUPS, LABEL, PATIENT, SPLIT
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
 from fedward_imaging.datasets.splits.split_names import split_within

@@ -11,7 +11,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.common_grid import declared_grid_channel, scans_with_common_grid
+from fedward_imaging.datasets.common_grid import scans_with_common_grid
 from fedward_imaging.datasets.declared_files import read_own_description
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
@@ -24,15 +24,12 @@ from fedward_imaging.datasets.incomplete import allow_missing, images_among
 from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
 from fedward_imaging.datasets.scan_descriptions import CHANNEL_KEYS, ScanDescriptions, descriptions_in
 from fedward_imaging.datasets.voxels.colours import colour_index
-from fedward_imaging.datasets.voxels.scans import Images, read_images
 from fedward_imaging.datasets.words import folders_of, mentions
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.reasons import Reason, RefusedError
-
-__all__ = ["Images", "declared_grid_channel", "find_scans", "read_images", "with_distinct_names"]
 
 _LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
 _MODALITIES = (*BRATS_CHANNELS, "ct", "pet", "suv", "adc", "dwi")

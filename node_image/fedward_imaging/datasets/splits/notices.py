@@ -16,8 +16,6 @@ from fedward_imaging.datasets.voxels.findings import FINDINGS
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 
-__all__ = ["FINDINGS", "Notice", "notices_of", "reading_notices"]
-
 
 def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[Notice]:
     """Return the warnings about a dataset whose cases have been checked. A code can occur more than once."""

@@ -8,13 +8,8 @@ from collections.abc import Sequence
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.tables.table import Row, Table, TableError
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, class_name, written_class
-from fedward_protocol.datasets.name_index import CASE as CASE
-from fedward_protocol.datasets.name_index import FILE as FILE
+from fedward_protocol.datasets.name_index import CASE, FILE, PATIENT, ROUNDED, UNSPECIFIC, has_role, without_decimals
 from fedward_protocol.datasets.name_index import NUMBER as _NUMBER
-from fedward_protocol.datasets.name_index import PATIENT as PATIENT
-from fedward_protocol.datasets.name_index import ROUNDED, without_decimals
-from fedward_protocol.datasets.name_index import UNSPECIFIC as UNSPECIFIC
-from fedward_protocol.datasets.name_index import has_role as has_role
 from fedward_protocol.text import listed
 
 ACCESSION = re.compile(rf"(accession|acc){_NUMBER}?")

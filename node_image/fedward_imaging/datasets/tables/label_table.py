@@ -35,7 +35,7 @@ from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.name_index import ROUNDED
+from fedward_protocol.datasets.name_index import CASE, FILE, PATIENT, ROUNDED, UNSPECIFIC, has_role
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -166,7 +166,7 @@ def _find_layout(
     scan = None
     if "scan" in description.columns:
         scan = columns.declared_column(table, description.columns["scan"], "scan")
-    patient = columns.column_for(table, "patient", columns.PATIENT, description)
+    patient = columns.column_for(table, "patient", PATIENT, description)
     split = columns.column_for(table, "split", columns.SPLIT, description)
     positions = {target: columns.target_column(table, target) for target in targets}
 
@@ -248,7 +248,7 @@ def _in_outer_folders(table: Table, index: RowIndex, layout: Layout) -> Layout |
 
 def _named_for_scans(table: Table) -> list[int]:
     """Return the columns whose headings say that they name files, followed by those that name cases."""
-    return [*columns.columns_with(table, columns.FILE), *columns.columns_with(table, columns.CASE)]
+    return [*columns.columns_with(table, FILE), *columns.columns_with(table, CASE)]
 
 
 def _crosses_patients(search: _CaseColumns, case: int, outer: Layout) -> bool:
@@ -274,10 +274,10 @@ def _by_patient_and_image(table: Table, index: RowIndex, layout: Layout, descrip
 
     That is so if its cells, such as 1 and 2, recur from patient to patient, or name no scan by themselves.
     """
-    images = columns.columns_with(table, columns.FILE)
+    images = columns.columns_with(table, FILE)
     if not images:
         return None
-    if columns.columns_with(table, columns.CASE):
+    if columns.columns_with(table, CASE):
         return None
     exact = _CaseColumns(table, index, layout.patient, is_loose=False)
     loose = replace(exact, is_loose=True)
@@ -363,7 +363,7 @@ class _CaseColumns:
                 candidates = [column for column in candidates if not self._is_shared(column)]
         self._refuse_several(candidates)
         if not candidates:
-            candidates = columns.columns_with(self.table, columns.UNSPECIFIC)
+            candidates = columns.columns_with(self.table, UNSPECIFIC)
         if self.patient is None:
             return candidates
         return [*candidates, self.patient]
@@ -595,7 +595,7 @@ def _names_single_files(table: Table, layout: Layout, named: Sequence[NamedRow],
     if layout.case == layout.patient:
         return False
     heading = table.columns[layout.case]
-    is_of_files = columns.has_role(heading, columns.FILE) or aspect_of(heading) is Aspect.IMAGE
+    is_of_files = has_role(heading, FILE) or aspect_of(heading) is Aspect.IMAGE
     if not is_of_files and "scan" not in description.columns:
         return False
     selecting = [column for column, name in enumerate(table.columns) if aspect_of(name) is not Aspect.NAME]

@@ -19,6 +19,7 @@ from fedward_imaging.datasets.tables.table import Table, TableError, is_named_la
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
 from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
 from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
 
@@ -157,7 +158,7 @@ def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedErro
     `names` are the table's column names, and `refused` says why it cannot be read. There is no warning if the cases
     already have that information.
     """
-    if not any(columns.has_role(name, columns.PATIENT) for name in names) or any(case.patient for case in folder.cases):
+    if not any(has_role(name, PATIENT) for name in names) or any(case.patient for case in folder.cases):
         return folder
     message = f"a table with the patients of the cases is not used, because {refused.cause}"
     notice = Notice(

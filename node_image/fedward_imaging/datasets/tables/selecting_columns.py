@@ -33,6 +33,7 @@ from fedward_imaging.datasets.tables.target_headings import (
 )
 from fedward_imaging.datasets.words import Words
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.name_index import FILE, has_role
 
 _NEARLY_ALL = 0.9
 _OF_HISTORY = re.compile(
@@ -311,7 +312,7 @@ class ColumnRules:
         """Return whether a column such as slice_num may say how many files a patient has, instead of which one."""
         if self.declared(column) or self._tells_rows_apart(column):
             return False
-        if columns.has_role(column.heading, columns.FILE):
+        if has_role(column.heading, FILE):
             # A heading such as "image" or "file" names one.
             return False
         for cell in set(column.cells.values()):

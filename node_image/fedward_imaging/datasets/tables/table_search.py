@@ -14,6 +14,7 @@ from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
 from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, is_named_labels
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.name_index import CASE, FILE, has_role
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -62,7 +63,7 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
         except TableError as error:
             if not set(map(class_name, names)).isdisjoint(map(class_name, error.columns)):
                 raise
-            if any(columns.has_role(name, role) for name in error.columns for role in (columns.FILE, columns.CASE)):
+            if any(has_role(name, role) for name in error.columns for role in (FILE, CASE)):
                 faults.append(error)
         except RefusedError:
             continue  # nothing shows that it has labels

@@ -20,6 +20,7 @@ from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.words import folder_words
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.text import listed
 
@@ -161,7 +162,7 @@ def _patient_likeness(name: str, cells: Sequence[str], cases: Sequence[Case]) ->
     joining = [group for group in groups.values() if len({case.lines[0] for case in group}) > 1]
     if len(groups) < 2 or not joining or not name:
         return 0
-    is_named = columns.has_role(name, columns.PERHAPS_PATIENT)
+    is_named = has_role(name, columns.PERHAPS_PATIENT)
     if not is_named and not (len(groups) >= _MIN_GROUPS and _MAX_GROUP_SIZE * len(groups) >= len(cases) > 0):
         return 0
     is_sparse = 2 * sum(map(len, groups.values())) < len(cases)

@@ -10,12 +10,12 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.names import is_ct
 from fedward_imaging.datasets.voxels.shades import distinct_values
 from fedward_imaging.io.grids import Grid, is_same_grid
 from fedward_imaging.io.image_file import ImageFile
 from fedward_imaging.io.reading import read_grid
 from fedward_imaging.io.regridding import inside, regrid, resample_image
+from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedward_autoconfig.footprint import ScanSize
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Volume
 from fedward_imaging.datasets.incomplete import lacking_channels
-from fedward_imaging.datasets.names import is_ct, plain_channel
+from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.voxels.drawn_slices import DrawnSlices, find_drawn_slices
 from fedward_imaging.datasets.voxels.label_maps import LabelMap, read_label_map
@@ -29,6 +29,7 @@ from fedward_imaging.io.grids import Affine, Grid
 from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
 from fedward_imaging.io.reading import read_file, read_grid
 from fedward_imaging.io.regridding import choose_grid_channel, reaches_beyond
+from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 

@@ -13,10 +13,9 @@ from pathlib import Path, PureWindowsPath
 
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import parse_description
-from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL
 from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
 from fedward_imaging.datasets.files import names_by_path
-from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
 from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
 from fedward_imaging.datasets.splits.patients import group_cases, with_common_patients

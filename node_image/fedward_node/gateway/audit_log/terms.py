@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from pydantic import JsonValue
 
-from fedward_node.gateway.budgets.accounting import DEFAULT_DELTA
 from fedward_node.gateway.limits.quota import most_updates, most_validations
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
-from fedward_protocol.privacy.loss import training_loss
+from fedward_protocol.privacy.loss import DEFAULT_DELTA, training_loss
 
 
 def terms_of(token: JobToken, plan: Plan) -> dict[str, JsonValue]:

@@ -6,10 +6,7 @@ import math
 from dataclasses import dataclass
 
 from fedward_protocol.plan import GaussianNoise
-from fedward_protocol.privacy.gaussian import gaussian_delta as gaussian_delta  # its released import path
-from fedward_protocol.privacy.gaussian import gaussian_epsilon as gaussian_epsilon
-from fedward_protocol.privacy.loss import DEFAULT_DELTA as DEFAULT_DELTA
-from fedward_protocol.privacy.loss import MEANINGFUL_EPSILON as MEANINGFUL_EPSILON
+from fedward_protocol.privacy.gaussian import gaussian_epsilon
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,11 +17,12 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from fedward_node.gateway.budgets.accounting import DEFAULT_DELTA, Cost
+from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger_schema import create_or_migrate
 from fedward_node.gateway.budgets.reported_losses import ReportedLoss, loss_of_training
 from fedward_protocol.job_token import Budget, JobToken, PatientBudget
 from fedward_protocol.privacy.composition import JobLoss, compose, excess, with_planned
+from fedward_protocol.privacy.loss import DEFAULT_DELTA
 from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.reasons import Reason, RefusedError
 

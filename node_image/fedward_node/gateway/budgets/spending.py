@@ -7,11 +7,11 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
-from fedward_node.gateway.budgets.accounting import DEFAULT_DELTA
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.metrics import Budgets, Metrics
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
+from fedward_protocol.privacy.loss import DEFAULT_DELTA
 
 _BY_DATASET = TypeAdapter(dict[str, Budgets])
 

@@ -29,7 +29,6 @@ from fedward_node.gateway.limits.bandwidth import Limiter, window_options
 from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.scores import evaluations
-from fedward_node.gateway.scores.evaluations import metric_facts as metric_facts  # its released import path
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases
 from fedward_node.gateway.scores.subgroups import ExactSubgroups
 from fedward_node.gateway.storage.cohorts import Cohorts

@@ -21,7 +21,7 @@ from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.budgets.spending import Spending
 from fedward_node.gateway.calls.delivery import Deliveries
 from fedward_node.gateway.calls.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
-from fedward_node.gateway.calls.submission import Submissions, SubmitContext
+from fedward_node.gateway.calls.submission import Submissions
 from fedward_node.gateway.integrity.policies import Policies
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.metrics import Metrics
@@ -30,6 +30,7 @@ from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_node.gateway.storage.erasure import Retention
 from fedward_node.gateway.storage.model_store import ModelStore
 from fedward_node.gateway.updates.masking import Masking
+from fedward_node.gateway.updates.receiving import SubmitContext
 from fedward_protocol import logs, rpc
 from fedward_protocol.job_token import WORK_ORDER_KEY, JobToken
 from fedward_protocol.logs import LogThrottle

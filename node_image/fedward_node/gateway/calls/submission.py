@@ -39,7 +39,7 @@ from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_node.gateway.updates.filters import Release, filter_update
 from fedward_node.gateway.updates.keys import derive_key, load_key
 from fedward_node.gateway.updates.masking import MaskedUpdate, Masking
-from fedward_node.gateway.updates.receiving import STALL_S, IncomingUpdate, SubmitContext
+from fedward_node.gateway.updates.receiving import IncomingUpdate, SubmitContext
 from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
@@ -62,7 +62,6 @@ from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 if TYPE_CHECKING:
     from fedward_protocol.wire.federation_pb2_grpc import FederationAsyncStub
 
-__all__ = ["STALL_S", "Submissions", "SubmitContext"]
 
 _RELEASE = TypeAdapter(Release)
 _log = logging.getLogger(__name__)

@@ -15,7 +15,7 @@ from pydantic import JsonValue
 
 from fedward_node.gateway.audit_log.audit import sealed_records
 from fedward_node.gateway.integrity.continuity import SETTLE
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.erasure import ERASURE_ID, Holdings, PendingRecords, RequestedErasures
 from fedward_node.gateway.storage.lost_cohorts import LostCohort, LostCohorts
 from fedward_protocol.datasets.erasure import Cause, Content

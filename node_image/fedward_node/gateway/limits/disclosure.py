@@ -17,7 +17,7 @@ from fedward_protocol.plan import Filter, Plan
 from fedward_protocol.plan.deep_supervision import covering_heads
 from fedward_protocol.privacy import score_noise
 from fedward_protocol.privacy.score_noise import NoisyScores
-from fedward_protocol.scores.estimates.histograms import MOST_CLASSES
+from fedward_protocol.scores.estimates.predictions import MOST_CLASSES
 from fedward_protocol.scores.presence import presence_names
 
 PROGRESS_PER_SECOND = 2.0

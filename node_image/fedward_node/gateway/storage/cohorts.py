@@ -16,7 +16,7 @@ from fedward_node.gateway.scores.departures import Departures, PartSize
 from fedward_node.gateway.scores.evaluations import Report
 from fedward_node.gateway.scores.revisions import Revisions
 from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean, sample_weight
-from fedward_node.gateway.storage.cohort_store import CohortStore as CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_node.gateway.storage.study_cohorts import StudyCohorts
 from fedward_node.gateway.storage.study_subgroups import StudySubgroups

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pydantic import JsonValue
 
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.model_store import ModelStore
 from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection
 from fedward_protocol.files import write_file

@@ -20,7 +20,7 @@ from typing import IO, Any
 
 import numpy as np
 
-from fedward_node.gateway.budgets.accounting import DEFAULT_DELTA, Cost, gaussian_cost
+from fedward_node.gateway.budgets.accounting import Cost, gaussian_cost
 from fedward_node.gateway.updates.keys import derive_key
 from fedward_node.gateway.updates.masking import MaskedUpdate
 from fedward_node.noise import Random, Reals
@@ -37,7 +37,7 @@ from fedward_protocol.encodings.updates import (
 from fedward_protocol.files import refusing_when_full
 from fedward_protocol.normalisation import added_local_tensors
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Model, NormClip, Percentile, SparseVector
-from fedward_protocol.privacy.loss import Loss
+from fedward_protocol.privacy.loss import DEFAULT_DELTA, Loss
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import BlockSource, Layout, Values
 

@@ -14,7 +14,6 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import torch
 
-from fedward_imaging.training.layers import check_layers as check_layers
 from fedward_node.noise import Random
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.sampled import Sampling

@@ -6,9 +6,10 @@ from typing import Annotated, Literal
 
 from pydantic import Field, StringConstraints, field_validator, model_validator
 
-from fedward_operator.api.common import Quantity, Resource, Sha256, parse_quantity
+from fedward_operator.api.common import Quantity, Resource, Sha256
 from fedward_protocol.plan import Name, Network, ScriptOptions, is_unset
 from fedward_protocol.plan.model import TensorPatterns
+from fedward_protocol.quantities import parse_quantity
 from fedward_protocol.tasks import TaskName
 
 ConfigMapName = Annotated[str, StringConstraints(pattern=r"^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$")]

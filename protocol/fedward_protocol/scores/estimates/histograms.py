@@ -14,7 +14,6 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.scores.estimates.predictions import MOST_CLASSES as MOST_CLASSES
 from fedward_protocol.scores.estimates.predictions import Floats, Predictions, by_class, share_below
 
 MOST_CELLS = 16384

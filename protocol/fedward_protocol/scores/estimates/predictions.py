@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from fedward_protocol.classifier import THRESHOLD as THRESHOLD
+from fedward_protocol.classifier import THRESHOLD
 
 MOST_CLASSES = 256
 

@@ -13,16 +13,17 @@ from tests.unit.imaging.survey import sites
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import changed_job
-from fedward_cli.local.cohorts import ensure_key, key_file
+from fedward_cli.local.cohorts import ensure_key
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import ALONE, Variant, choose_variants, parse_variants
 from fedward_cli.local.request import Request
 from fedward_cli.records import CONFIGURATION, write_record
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.scores import Trained
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.datasets.pools import case_key, read_pool
 

@@ -6,6 +6,7 @@ import json
 import numpy as np
 import pytest
 from tests import releases
+from tests.loading import load
 from tests.unit.cli.scans import NAMES, write_site
 from tests.unit.cli.trained_models import predict, voxels
 from tests.unit.imaging.classification.factories import write_pictures
@@ -17,7 +18,6 @@ from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import longer_plan
 from fedward_cli.local.numbering import is_run_of
-from fedward_imaging.datasets.dataset import load
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.datasets.inspection import Report

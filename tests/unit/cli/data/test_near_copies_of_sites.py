@@ -9,10 +9,10 @@ from fedward_cli.data.check import check_folders
 from fedward_cli.data.page import write_page
 from fedward_cli.data.split import split_dataset
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.overrides import parse_override
-from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import DEFAULT_VARIANTS, FEDERATED, Variant
 from fedward_cli.local.overlap_warnings import record_near_copies

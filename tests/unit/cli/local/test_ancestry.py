@@ -11,12 +11,14 @@ from tests.unit.node.factories import Audit
 from tests.unit.protocol.job_tokens import job_token
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import lineage_of
 from fedward_cli.local.ancestry import adopt_cohorts, earlier_cases
-from fedward_cli.local.cohorts import ensure_key, key_file
+from fedward_cli.local.cohorts import ensure_key
 from fedward_cli.local.erasure import erase_departed
 from fedward_cli.study.patients import in_run
-from fedward_node.gateway.storage.cohorts import Cohorts, CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
+from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.datasets.pools import POOL_FILE
 from fedward_protocol.plan import JobIdentity

@@ -11,8 +11,8 @@ from fedward_cli.data.pooling import write_pool
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import sites_that_trained
+from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.jobs.loading import load_job
-from fedward_cli.local.cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.local.evaluation import evaluation_request
 from fedward_cli.local.held_out_sets import is_held_out_set
 from fedward_cli.local.overlap import Gap, overlap_with_ancestors, overlap_within_run

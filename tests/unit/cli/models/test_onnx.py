@@ -127,11 +127,12 @@ def test_the_exported_linear_head_computes_what_the_sites_do(is_private):
 
     from fedward_imaging.classification import head
     from fedward_imaging.classification.scan_network import LinearHead
+    from fedward_protocol.linear_head import SQUARES
 
     random = np.random.default_rng(0)
     tensors = {name: random.normal(0, 0.3, each.shape).astype("f") for name, each in head.first_head(12, 3).items()}
     if not is_private:
-        tensors[head.SQUARES] = random.uniform(1, 2, 12).astype("f")
+        tensors[SQUARES] = random.uniform(1, 2, 12).astype("f")
     slices = random.normal(size=(5, 6)).astype("f")
     expected = head.logits_of(head.pooled(slices, is_volume=True)[None], tensors)[0]
     np.testing.assert_allclose(LinearHead(tensors, is_volume=True)(torch.from_numpy(slices)), expected, atol=1e-5)

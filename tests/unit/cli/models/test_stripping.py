@@ -17,6 +17,7 @@ from fedward_cli.folders.stripping import disclosure_warning
 from fedward_imaging.classification import head
 from fedward_imaging.classification.exact_fit import ExactFit, first_tensors
 from fedward_imaging.classification.head_check import check_of_head
+from fedward_protocol.linear_head import MEAN, SQUARES
 from fedward_protocol.tensors import read_tensors, write_tensors
 
 NEEDED = {"head.weight", "head.bias", "features.running_mean", "squares.running_mean"}
@@ -66,7 +67,7 @@ def test_a_stripped_head_predicts_the_same_and_still_finds_another_kind_of_scan(
 
 def test_the_means_of_a_stripped_head_hardly_show_who_trained_it(weights):
     def attack(path):
-        mean, features = read_tensors(path)[head.MEAN], head.equal_length(SCANS)
+        mean, features = read_tensors(path)[MEAN], head.equal_length(SCANS)
         centre = CENTRE / np.sqrt(np.mean(CENTRE**2 + SPREADS**2))
         return roc_auc_score([1] * 60 + [0] * 60, (features - centre) @ np.where(mean == 0, 0, mean - centre))
 
@@ -81,7 +82,7 @@ def test_stripping_a_stripped_head_changes_no_byte(weights):
 
 def test_statistics_that_a_filter_has_damaged_stay_unusable(weights):
     tensors = read_tensors(weights)
-    tensors[head.SQUARES] *= 1.5
+    tensors[SQUARES] *= 1.5
     write_tensors(weights, tensors)
     copy = read_tensors(stripped(weights))
     assert check_of_head(copy, classifier_plan()).ratio is None

@@ -18,6 +18,7 @@ from fedward_cli.local.outdated import reading_data
 from fedward_cli.local.request import Request
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.training.description import DESCRIPTION, describe
+from fedward_protocol.linear_head import SQUARES, WEIGHT
 from fedward_protocol.plan import Target, Training
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import write_tensors
@@ -62,14 +63,14 @@ def test_weights_without_a_description_are_not_checked(tmp_path):
 
 
 def test_a_linear_head_starts_from_its_bundle_which_has_the_backbone_and_no_solver(tmp_path):
-    trained = head.first_head(4, 1) | {head.SQUARES: np.ones(4, np.float32), head.WEIGHT: np.ones((1, 4), np.float32)}
+    trained = head.first_head(4, 1) | {SQUARES: np.ones(4, np.float32), WEIGHT: np.ones((1, 4), np.float32)}
     write_tensors(tmp_path / "bundled.safetensors", trained | {"embeddings.cls_token": np.ones(3, np.float32)})
     plan = plan_for(hospital()).model_dump(mode="json", by_alias=True)
     first = exact_fit.first_tensors(4, 1)
 
     load_initial(first, tmp_path / "bundled.safetensors", plan)
 
-    assert first[head.WEIGHT].tolist() == [[1, 1, 1, 1]]
+    assert first[WEIGHT].tolist() == [[1, 1, 1, 1]]
     with pytest.raises(RefusedError, match="another classifier"):  # a private head scales its features differently
         load_initial(head.first_head(4, 1), tmp_path / "bundled.safetensors", plan)
 

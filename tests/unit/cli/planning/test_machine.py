@@ -9,11 +9,12 @@ import sys
 import pytest
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.machine import Gpu, cores, disk_shortage, share_gpus
+from fedward_cli.jobs.machine import Gpu, disk_shortage, share_gpus
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.processes import Addresses, Commands
 from fedward_cli.observation.progress import Progress, SiteProgress
 from fedward_cli.terminal.view import Lines
+from fedward_imaging.cpu import cores
 
 
 def test_sites_take_turns_on_the_allowed_gpus():

@@ -15,7 +15,7 @@ from fedward_node.gateway.audit_log.audit import AuditLog
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.integrity.policies import Policies
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity, Model, Script

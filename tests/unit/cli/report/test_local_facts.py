@@ -15,7 +15,7 @@ import fedward
 from fedward.scores import CaseScores
 from fedward_cli import api
 from fedward_cli.folders.run import Folder
-from fedward_cli.local.cohorts import key_file
+from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.local.continuation import EARLIER
 from fedward_cli.local.erasure import SiteFiles
 from fedward_cli.records import Network, SiteResult
@@ -23,7 +23,7 @@ from fedward_cli.records.result import Segmentation
 from fedward_cli.report.comparison import RunComparison
 from fedward_cli.report.page import write_report, write_report_without_scans
 from fedward_imaging.samples import from_worst_to_best
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.enrolment import CohortFolder

@@ -4,8 +4,9 @@ import numpy as np
 import pytest
 from scipy.special import expit, logit, ndtr
 
-from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
+from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.result import Classification, ClassifiedTarget
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_protocol.privacy.gaussian import gaussian_mu
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums, class_contributions

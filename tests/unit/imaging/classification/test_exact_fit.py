@@ -9,10 +9,10 @@ from tests.unit.imaging.classification.factories import averaged_round
 
 from fedward_imaging.classification.exact_fit import ExactFit, can_change_statistics, first_tensors, penalty_in
 from fedward_imaging.classification.feature_rows import FeatureRows, in_half_precision
-from fedward_imaging.classification.head import MEAN, SQUARES, logits_of
+from fedward_imaging.classification.head import logits_of
 from fedward_imaging.classification.head_check import distances
 from fedward_imaging.classification.logistic import UNKNOWN, log_probabilities
-from fedward_protocol.linear_head import describes_scans, with_rounded_statistics
+from fedward_protocol.linear_head import MEAN, SQUARES, describes_scans, with_rounded_statistics
 
 FEATURES = 48
 SIZES = (150, 40, 7)

@@ -5,9 +5,10 @@ import pytest
 from sklearn.metrics import roc_auc_score
 from tests.unit.imaging.classification.factories import averaged_round, classifier_plan
 
-from fedward_imaging.classification.head import MEAN, equal_length, first_head, logits_of
+from fedward_imaging.classification.head import equal_length, first_head, logits_of
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_protocol.linear_head import MEAN
 
 FEATURES = 64
 PLAN = classifier_plan(rounds=20, differentialPrivacy={"targetEpsilon": 3, "maxGradNorm": 2}, optimizer={"lr": 0.1})

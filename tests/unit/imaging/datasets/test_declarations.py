@@ -9,10 +9,12 @@ import pytest
 from tests.loading import load
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
 
-from fedward_imaging.datasets.discovery.layouts import Case, find_cases, is_ct
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.splits.patients import case_patients, patient_notices, patients_of
 from fedward_imaging.survey import survey
+from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 

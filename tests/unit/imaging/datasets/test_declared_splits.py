@@ -12,7 +12,6 @@ import pytest
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, noise, save, split_of
 
-from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
@@ -400,24 +399,6 @@ def test_the_exports_of_other_tools_name_the_scans(tmp_path, header, row):
     put(lay_out(tmp_path, "images/{n}.png", ""), {"export.csv": table(header, row.replace("{word}", "is{word}"))})
     cases = open_dataset(tmp_path, Selection.for_check(targets={"finding": ()})).folder.cases
     assert [case.classes["finding"] for case in cases] == [f"is{word}" for word in WORDS.values()]
-
-
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_the_released_readers_of_splits_still_work(root):
-    from fedward_imaging.datasets.unread.file_names import Kind, suspect_of
-    from fedward_imaging.datasets.unread.mentions import mentions_in
-
-    from fedward_imaging.datasets.splits.split_files import declared_split, fold_notices
-    from fedward_imaging.datasets.tables.other_tables import with_unread_lists
-
-    folder = open_dataset(root, Selection.for_check()).folder
-    put(root, {"test.txt": TEST, "splits_final.json": FOLDS})
-    [proposal] = declared_split(folder, Description(root))
-    assert "".join(map(LETTERS.get, proposal.values.values())) == TESTED
-    assert [case.name for case in with_unread_lists(folder, [root / "test.txt"]).cases if case.side] == TEST
-    assert len(fold_notices(Description(root))) == 1
-    assert suspect_of(root, root / "test.txt").kind is Kind.SPLIT
-    assert ("c20", "test") in mentions_in(json.dumps(LISTS))
 
 
 @pytest.mark.parametrize(("listed", "warnings"), [(TRAIN, 1), (NAMES, 0)])

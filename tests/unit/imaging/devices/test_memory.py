@@ -8,6 +8,7 @@ from tests.unit.autoconfig.factories import plan_for, site
 
 from fedward_autoconfig.model_size import most_weights
 from fedward_protocol import classifier
+from fedward_protocol.dinov2_sizes import DEPTH
 
 pytestmark = pytest.mark.torch
 
@@ -117,7 +118,7 @@ def test_a_classifier_is_no_larger_than_the_hub_assumes_for_its_volume():
     plan = classification.plan_for(classification.hospital(*"abcdefghijklmnop", shape=(200, 200, 100)))
     features, logits = classifier.head_inputs(plan), sum(classifier.logit_counts(plan.data))
     with torch.device("meta"):
-        network = Layers(plan.training.patch, classifier.DEPTH, features, logits)
+        network = Layers(plan.training.patch, DEPTH, features, logits)
     head = sum(each.size for each in first_tensors(features, logits).values())
     assert head + sum(each.numel() for each in network.state_dict().values()) <= most_weights(plan)
 

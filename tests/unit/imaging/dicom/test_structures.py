@@ -14,6 +14,7 @@ from tests.unit.imaging.dicom.reading import OBLIQUE, stack_in, structures_in
 
 from fedward_imaging.dicom import seg_writing
 from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.dicom.rtstruct_writing import write_rtstruct as write_prediction
 
 RING = np.zeros((13, 11, 6), bool)
@@ -144,7 +145,7 @@ def written(request, tmp_path):
     stack = stack_in(tmp_path / "scan")
     masks = {name: mask[part] for name, mask in (MASKS | {"empty": EMPTY > 0}).items()}
     on_grid = [(name, stack.layout.to_grid(mask)) for name, mask in masks.items()]
-    seg_writing.write_seg(tmp_path / "seg", stack, on_grid, seg_writing.Algorithm("1.0", "ab" * 32))
+    seg_writing.write_seg(tmp_path / "seg", stack, on_grid, Algorithm("1.0", "ab" * 32))
     return series, masks, on_grid
 
 
@@ -179,7 +180,7 @@ def test_a_written_seg_conforms_to_the_standard(tmp_path, written):
 NOISE = np.random.default_rng(0).random((24, 24, 3)) < (0.2, 0.55, 0.85)
 """Single pixels, lines, holes and islands in holes."""
 SQUARE_PIXELS = OBLIQUE @ np.diag([1, 0.8 / 1.1, 1, 1])
-ALGORITHM = seg_writing.Algorithm("1.0", "ab" * 32)
+ALGORITHM = Algorithm("1.0", "ab" * 32)
 
 
 @pytest.mark.filterwarnings("ignore:'FileDataset.is_:DeprecationWarning")

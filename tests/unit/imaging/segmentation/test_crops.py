@@ -97,8 +97,7 @@ def test_each_crop_has_noise_of_its_own_strength():
 
 def test_without_settings_a_small_case_lies_in_the_middle_of_its_crop():
     from monai.transforms import SpatialPad
-
-    from fedward_imaging.segmentation.transforms import Crops
+    from tests.unit.imaging.segmentation.crops import Crops
 
     case = a_case((5, 8, 6))
     crop = Crops([lambda: case], (8, 8, 8), mirror=())[0, 1]

@@ -62,10 +62,10 @@ def load_large(data, **training):
 
 def test_crops_are_the_same_from_tiles_from_the_whole_scan_and_without_a_cache(tmp_path):
     import torch
+    from tests.unit.imaging.segmentation.crops import Crops
 
     from fedward_imaging.segmentation.cases import open_for_crops
     from fedward_imaging.segmentation.resampling import cut
-    from fedward_imaging.segmentation.transforms import Crops
 
     data = write_dataset(tmp_path / "data", two_organs(), cases=1)
     plan, (cached,) = load_large(data, augmentation={"probability": 0.5, "rotation": 30, "blur": 1})

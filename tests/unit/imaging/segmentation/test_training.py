@@ -140,10 +140,10 @@ def test_the_loss_of_resized_pictures_also_counts_each_by_itself():
 @pytest.mark.parametrize("loss", ["DiceCE", "DiceFocal"])
 def test_an_undrawn_label_gets_no_gradient(activation, loss, tmp_path):
     import torch
+    from tests.unit.imaging.segmentation.crops import Crops
 
     from fedward_imaging.segmentation.cases import load_cases
     from fedward_imaging.segmentation.losses import compute_loss
-    from fedward_imaging.segmentation.transforms import Crops
 
     plan = a_plan(activation=activation, loss=loss)
     write_dataset(tmp_path, two_organs() % 2, undrawn=["spleen"])
@@ -203,8 +203,9 @@ def test_sided_labels_are_not_mirrored_unless_the_job_asks(labels, training, axe
 
 
 def test_turned_and_mirrored_crops_keep_image_and_label_together(tmp_path):
+    from tests.unit.imaging.segmentation.crops import Crops
+
     from fedward_imaging.segmentation.cases import load_cases
-    from fedward_imaging.segmentation.transforms import Crops
 
     plan = a_plan(normalization=[{"method": "window", "mean": 100, "std": 100}])
     cases = load_cases([write_dataset(tmp_path, two_organs((40, 30, 14)))], plan, 1).training
@@ -222,8 +223,9 @@ def test_turned_and_mirrored_crops_keep_image_and_label_together(tmp_path):
 
 
 def test_more_than_255_labels_stay_apart(tmp_path):
+    from tests.unit.imaging.segmentation.crops import Crops
+
     from fedward_imaging.segmentation.cases import load_cases
-    from fedward_imaging.segmentation.transforms import Crops
 
     names = [f"part{number:03}" for number in range(1, 301)]
     labels = (np.arange(8**3, dtype=np.int16) % 301).reshape(8, 8, 8)

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from tests.unit.node.factories import DAY, FEDERATION, refusal_of
 
-from fedward_node.gateway.main import find_problem
+from fedward_node.gateway.readiness import find_problem
 from fedward_protocol import rpc
 from fedward_protocol.pki import Authority, Certificate, CertificateFolder, Identity, gateway_name
 from fedward_protocol.reasons import Reason

@@ -7,7 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from fedward_node.gateway.storage.cohorts import Cohorts, CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
+from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_node.gateway.storage.erasure import Retention
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, Enrolment
 from fedward_protocol.files import write_file

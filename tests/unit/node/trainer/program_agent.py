@@ -15,7 +15,8 @@ from typing import Any
 import pytest
 
 import fedward
-from fedward.client import VARIABLE, Job
+from fedward.job_file import Job
+from fedward.job_state import VARIABLE
 from fedward.sockets import socket_root
 from fedward_protocol.plan import Plan, seed_of
 

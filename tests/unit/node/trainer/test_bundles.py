@@ -19,7 +19,8 @@ from tests.unit.node.trainer import brats_folders as folders
 from fedward_cli.folders.bundles import WEIGHTS, write_files
 from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.local.processes import preloaded
-from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task, create_first_model
+from fedward_node.trainer.launch import create_first_model
+from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from fedward_node.gateway.records import copies_of, uses_of
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, Enrolment

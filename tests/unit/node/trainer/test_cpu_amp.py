@@ -3,7 +3,7 @@ import pytest
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
-from fedward_imaging.training.device import cpu_has_bfloat16
+from fedward_imaging.cpu import cpu_has_bfloat16
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.torch

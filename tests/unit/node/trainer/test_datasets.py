@@ -17,7 +17,8 @@ from hypothesis import strategies as st
 from tests.loading import load
 from tests.unit.node.trainer import brats_folders as folders
 
-from fedward_imaging.datasets.discovery.layouts import Case, find_cases
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.regions import region_codes
 from fedward_imaging.datasets.splits.patients import patients_of

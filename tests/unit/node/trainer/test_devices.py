@@ -2,9 +2,10 @@
 
 import pytest
 
-from fedward_imaging.training.device import allocated_gpu, thread_count
-from fedward_node.trainer.agent import WINDOW_S, Throughput
+from fedward_imaging.cpu import thread_count
+from fedward_imaging.training.device import allocated_gpu
 from fedward_node.trainer.main import _parser
+from fedward_node.trainer.throughput import WINDOW_S, Throughput
 from fedward_protocol.plan import seed_of
 from fedward_protocol.wire import federation_pb2 as pb
 

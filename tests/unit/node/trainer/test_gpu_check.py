@@ -41,7 +41,7 @@ def test_the_subcommand_reports_a_pytorch_that_cannot_be_loaded(tmp_path, monkey
 def test_the_convolution_passes_on_a_working_device():
     import torch
 
-    from fedward_imaging.gpu_check import convolve
+    from fedward_imaging.training.device_check import convolve
 
     convolve(torch.device("cpu"))
 

@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from fedward_node.trainer.isolation import check_isolation
-from fedward_node.trainer.main import wait_for_isolation
+from fedward_node.trainer.isolation import check_isolation, wait_for_isolation
 from fedward_protocol.reasons import Reason, RefusedError
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedward_node.trainer.agent import Throughput
 from fedward_node.trainer.gpu_usage import measure
+from fedward_node.trainer.throughput import Throughput
 from fedward_protocol.wire import federation_pb2 as pb
 
 MEMORY = {"gpu_memory_used": 3 << 30, "gpu_memory_size": 8 << 30}

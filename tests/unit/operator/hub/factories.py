@@ -5,7 +5,9 @@ from datetime import UTC, datetime, timedelta
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.conditions import find, needs_event
 from fedward_operator.hub.cache import HubSiteJobView
-from fedward_operator.hub.decide import Observed, build_status, decide
+from fedward_operator.hub.decide import decide
+from fedward_operator.hub.observed import Observed
+from fedward_operator.hub.status import build_status
 from fedward_operator.pods import JobView, view_pod
 from fedward_protocol.wire import federation_pb2 as pb
 

@@ -7,8 +7,9 @@ from datetime import timedelta
 from tests.unit.operator.hub.factories import KEY, NOON, UID
 
 from fedward_operator.conditions import StatusWriter
-from fedward_operator.hub.cache import HubCaches, HubSettings
+from fedward_operator.hub.cache import HubCaches
 from fedward_operator.hub.reconciler import HubReconciler
+from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
 from fedward_protocol.datasets.inspection import pack_statistics
 

@@ -12,8 +12,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from tests.unit.operator.hub.factories import NOON, UID
 
-from fedward_operator.hub.cache import HubCaches, Owner, SigningRequest, SiteView, view_secret
-from fedward_operator.hub.certificates import Deny, HubAuthority, Sign, SigningReconciler, judge, read_authority
+from fedward_operator.hub.authority_secret import read_authority
+from fedward_operator.hub.cache import HubCaches, SigningRequest, SiteView, view_secret
+from fedward_operator.hub.certificates import Deny, HubAuthority, Sign, SigningReconciler, judge
+from fedward_operator.hub.children import Owner
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.naming import SIGNER, certificate_request
 from fedward_protocol import pki

@@ -16,7 +16,8 @@ from tests.unit.operator.hub.factories import (
     spec,
 )
 
-from fedward_operator.hub.decide import Stage, decide
+from fedward_operator.hub.decide import decide
+from fedward_operator.hub.observed import Stage
 from fedward_operator.pods import Problem
 
 HOUR = timedelta(hours=1)

@@ -12,8 +12,8 @@ from tests.unit.imaging.datasets import classified_sites
 import fedward
 from fedward.job_file import Job
 from fedward.splits import by_part, divide
-from fedward_autoconfig.inheritance import EarlierModel
 from fedward_autoconfig.small_sites import SiteSize
+from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_imaging.survey import survey
 from fedward_node.gateway.calls.relay import check_training_size
 from fedward_node.gateway.limits import egress

@@ -12,7 +12,7 @@ from tests.unit.operator.made_up_statistics import statistics
 from fedward_operator import naming
 from fedward_operator.conditions import find
 from fedward_operator.hub import resources
-from fedward_operator.hub.cache import Owner
+from fedward_operator.hub.children import Owner
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError
 from fedward_protocol.plan import Ancestor, Plan

@@ -9,8 +9,9 @@ from fedward_node.trainer.main import EXIT_REFUSED
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.hub import resources
-from fedward_operator.hub.cache import HubSettings, Owner
+from fedward_operator.hub.children import Owner
 from fedward_operator.hub.resources import JOB_FAILED, MODEL_FAILED
+from fedward_operator.hub.settings import HubSettings
 from fedward_protocol.plan import Data, JobIdentity, Model, Network, Plan, Rounds
 
 SETTINGS = HubSettings("north.example", "hub.example:443", "fedward/aggregator:1", "fedward/trainer:1")

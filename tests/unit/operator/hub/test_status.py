@@ -25,7 +25,9 @@ from tests.unit.operator.hub.factories import (
 
 from fedward_operator.api.job import FederatedJobStatus
 from fedward_operator.conditions import find
-from fedward_operator.hub.decide import Stage, build_status, decide
+from fedward_operator.hub.decide import decide
+from fedward_operator.hub.observed import Stage
+from fedward_operator.hub.status import build_status
 from fedward_operator.pods import Problem
 from fedward_protocol.wire import federation_pb2 as pb
 

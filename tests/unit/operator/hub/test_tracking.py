@@ -10,8 +10,11 @@ from tests.unit.operator.hub.factories import NOON, UID, SimulatedJob, aggregato
 
 from fedward_operator.api.job import Tracking
 from fedward_operator.hub import tracking
-from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
-from fedward_operator.hub.decide import Tracker, decide
+from fedward_operator.hub.cache import HubCaches
+from fedward_operator.hub.children import Owner
+from fedward_operator.hub.decide import decide
+from fedward_operator.hub.observed import Tracker
+from fedward_operator.hub.settings import HubSettings
 from fedward_operator.pods import Problem
 
 OWNER = Owner("research", "glioma", UID)

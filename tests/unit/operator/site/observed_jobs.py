@@ -8,7 +8,9 @@ from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube.kinds import SITE_JOB
 from fedward_operator.pods import JobView
 from fedward_operator.site.admission import Admitted
-from fedward_operator.site.reconciler import ObservedSiteJob, SiteJobReconciler, build_status, decide
+from fedward_operator.site.decide import ObservedSiteJob, decide
+from fedward_operator.site.reconciler import SiteJobReconciler
+from fedward_operator.site.status import build_status
 
 DIGEST = "a" * 64
 JOB = JobView("n", "t", "u", "o", ("", ""), 2, complete=False, failed=None, deleting=False, basis="")

@@ -18,11 +18,11 @@ from fedward_operator.site.admission import (
     closes_in,
     is_approval_outdated,
     next_opening,
-    parse_quantity,
     select,
 )
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Data, DifferentialPrivacy, Evaluation, Model, Rounds, Script, Training
+from fedward_protocol.quantities import parse_quantity
 
 INSTALLED = "example.org/trainer:1"
 

@@ -19,11 +19,8 @@ from fedward_operator.diagnosis import diagnose
 from fedward_operator.kube.kinds import SITE_JOB
 from fedward_operator.pods import view_pod
 from fedward_operator.site.admission import Pending, Rejected, approval_digest
+from fedward_operator.site.decide import SiteJobStage, decide
 from fedward_operator.site.mirror import Mirror, status_for_hub
-from fedward_operator.site.reconciler import (
-    SiteJobStage,
-    decide,
-)
 from fedward_protocol.datasets.statistics import DatasetSize
 from fedward_protocol.plan import Data, Training
 

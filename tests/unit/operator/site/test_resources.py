@@ -13,7 +13,7 @@ from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import Privacy
 from fedward_operator.site import resources
 from fedward_operator.site.admission import Admitted, admit, approval_digest
-from fedward_operator.site.cache import view_policy, view_site_job
+from fedward_operator.site.views import view_policy, view_site_job
 from fedward_protocol.job_token import PatientBudget, verify
 from fedward_protocol.plan import Model, Network
 

@@ -20,6 +20,7 @@ from fedward_imaging.datasets.splits.lists.wording import NOT_TEST, plain_split_
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.columns import is_identifier
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.name_index import has_role
 
 LEFT_OUT = ""
 
@@ -162,7 +163,7 @@ def _splits_among(texts: Iterable[str]) -> set[str]:
 
 
 def _is_heading(cell: str) -> bool:
-    return is_identifier(cell) or columns.has_role(cell, _FOLD) or wording.names_metric(cell)
+    return is_identifier(cell) or has_role(cell, _FOLD) or wording.names_metric(cell)
 
 
 def _looks_like_data(cells: Cells) -> bool:
@@ -237,7 +238,7 @@ def _by_cells_of(table: Listing, column: int, *, is_certain: bool) -> Listing | 
         return None
     meanings = {cell: wording.split_of_cell(cell) for cell in distinct if columns.class_in(cell)}
     if any(meanings.values()):
-        is_named = is_certain or columns.has_role(heading, columns.PERHAPS_SPLIT)
+        is_named = is_certain or has_role(heading, columns.PERHAPS_SPLIT)
         if is_named or _splits_among(meanings):
             return _of_words(table, column, meanings, is_named=is_named)
     if not is_certain or len(meanings) < 2:
@@ -407,7 +408,7 @@ def _by_fold_numbers(table: Listing, known: Sequence[str | None]) -> Iterator[Li
 
 
 def _fold_numbers(heading: str, cells: Sequence[str]) -> list[str]:
-    if not columns.has_role(heading, _FOLD):
+    if not has_role(heading, _FOLD):
         return []
     numbers = sorted(cell for cell in set(cells) if re.fullmatch(r"(?i)(fold[\W_]?)?\d+", cell))
     if not 1 < len(numbers) <= _MAX_FOLDS:

@@ -19,6 +19,7 @@ from fedward_imaging.datasets.words import Words, folders_of, words_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose
+from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 
 Found = frozenset[int]
@@ -78,7 +79,7 @@ class CaseFinder:
     def _match_column(self, listing: Listing, column: int) -> list[tuple[str, Found]]:
         # A list without a header may be named after what it holds, as test_patients.txt is.
         heading = listing.header[column] or listing.path.stem
-        is_patient = any(columns.has_role(word.rstrip("s"), columns.PATIENT) for word in (heading, *words_of(heading)))
+        is_patient = any(has_role(word.rstrip("s"), PATIENT) for word in (heading, *words_of(heading)))
         rows = []
         for name, split in zip(listing.cells(column), listing.splits, strict=True):
             matches = self.find(name, is_patient=is_patient)
@@ -316,7 +317,7 @@ def name_columns(listing: Listing, scan_column: str = "") -> list[int]:
     numbers = [column for column in identifiers if column in numeric]
     if any(column in identifiers or ending_of(min(values[column])) for column in texts):
         # Beside a column of names or files, a numeric ID may only count the rows, unless it is the patient's.
-        numbers = [column for column in numbers if columns.has_role(header[column], columns.PATIENT)]
+        numbers = [column for column in numbers if has_role(header[column], PATIENT)]
     elif not numbers:
         # Without any identifier, the first varied column is tried. Later ones hold ages and other measurements.
         first = next((column for column in varied if not _is_row_index(header, column)), None)

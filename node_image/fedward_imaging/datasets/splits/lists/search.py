@@ -34,6 +34,7 @@ from fedward_imaging.datasets.tables.table import is_named_labels
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 
@@ -311,7 +312,7 @@ class _Search:
             # The table's name, and a column that is named "split", were read with its cases.
             if listing.column is None:
                 return False
-            return not columns.has_role(listing.column, columns.SPLIT)
+            return not has_role(listing.column, columns.SPLIT)
         is_description = listing.path == self._description.folder / DESCRIPTION
         if is_description and self._folder.format in LISTED_FORMATS:
             # Its records and paths are the cases themselves, so only a list of bare names is new.

@@ -15,11 +15,12 @@ from scipy import stats
 from scipy.integrate import quad
 from tests.properties import SHARED_FIXTURES
 
-from fedward_node.gateway.budgets.accounting import Cost, gaussian_delta, gaussian_epsilon
+from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.updates.keys import derive_key, load_key
 from fedward_node.noise import Random
 from fedward_protocol.job_token import Budget, PatientBudget
+from fedward_protocol.privacy.gaussian import gaussian_delta, gaussian_epsilon
 from fedward_protocol.reasons import Reason, RefusedError
 
 KEY = bytes(range(32))

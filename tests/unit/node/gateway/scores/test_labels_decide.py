@@ -8,8 +8,9 @@ import pytest
 from tests.unit.node.scoring import divided_job, trainers_evaluation
 
 import fedward
-from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
-from fedward_cli.records.metrics import means, split_name
+from fedward_cli.records.combined_evaluation import CombinedEvaluation
+from fedward_cli.records.metrics import means
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_cli.records.subgroups import subgroup_scores
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.disclosure import Allowance
@@ -18,6 +19,7 @@ from fedward_node.gateway.scores.subgroups import ExactSubgroups
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.plan import Model, Script
 from fedward_protocol.scores.brats import is_brats
+from fedward_protocol.scores.known_metrics import split_name
 from fedward_protocol.scores.summaries import Summaries
 
 MIN_CASES = 3

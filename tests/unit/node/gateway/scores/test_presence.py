@@ -12,8 +12,9 @@ import fedward
 from fedward_cli.observation.evaluations import evaluations_of, gaps
 from fedward_cli.observation.observe import History
 from fedward_cli.records import SiteResult
-from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
+from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_imaging.segmentation.clinical_scores import scores_of_case, scores_of_region
 from fedward_imaging.segmentation.excess import Excess
 from fedward_imaging.segmentation.mask_pair import MaskPair

@@ -9,8 +9,9 @@ from tests.unit.node.scoring import classified, clinically_scored, new_job, trai
 
 import fedward
 from fedward_cli.observation.evaluations import gaps
-from fedward_cli.records.combined_evaluation import CombinedEvaluation, SiteEvaluation
+from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means
+from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.scores.evaluations import release
 from fedward_protocol.scores.clinical import CLINICAL

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from tests.unit.node.gateway.calls.deliveries import complete, hand_over
 
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.datasets.cohort import Changes, Cohort, Member, key_id, pseudonym
 from fedward_protocol.wire import federation_pb2 as pb
 

@@ -8,7 +8,7 @@ from tests.unit.node.gateway.scores.evaluation_calls import leaving
 from tests.unit.node.gateway.storage.cohorts import HEADER, KEY, have_fingerprints, keep_cohort, store_job
 
 from fedward_node.gateway.records import copies_of
-from fedward_node.gateway.storage.cohorts import CohortStore
+from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.erasure import PendingRecords
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity

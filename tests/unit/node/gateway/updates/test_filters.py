@@ -14,10 +14,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy import stats
 
-from fedward_node.gateway.budgets.accounting import Cost, gaussian_epsilon
+from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.updates.filters import Update, filter_update, sparse_vector
 from fedward_node.noise import Random
 from fedward_protocol.plan import Exclude, Frozen, GaussianNoise, NormClip, Percentile, SparseVector
+from fedward_protocol.privacy.gaussian import gaussian_epsilon
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, TensorSpec, encode_update, open_update
 

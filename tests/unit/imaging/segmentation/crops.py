@@ -1,4 +1,4 @@
-"""PyTorch datasets of random training crops for custom training loops."""
+"""Single training crops, drawn and augmented as the built-in task does."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fedward_imaging.segmentation.sampling import Index, Sampler
 from fedward_protocol.plan import Augmentation
 
 
-class Crops(torch.utils.data.Dataset[Crop]):
+class Crops:
     """Random crops. An index is a case and a seed, so that a crop does not depend on the process that draws it.
 
     Args:
@@ -38,14 +38,3 @@ class Crops(torch.utils.data.Dataset[Crop]):
             torch.default_generator.manual_seed(index[1])
             (crop,) = augment(self._sampler[[index]], self._sampler.patch, torch.device("cpu"))
         return crop
-
-
-class Examples(torch.utils.data.Dataset[tuple[torch.Tensor, torch.Tensor]]):
-    """Random crops as float32 pairs of an image (channels, *patch) and a mask for each region (regions, *patch)."""
-
-    def __init__(self, cases: Sequence[Item], patch: Sequence[int]) -> None:
-        self._crops = Crops(cases, patch)
-
-    def __getitem__(self, index: tuple[int, int]) -> tuple[torch.Tensor, torch.Tensor]:
-        crop = self._crops[index]
-        return crop.image, crop.regions().float()

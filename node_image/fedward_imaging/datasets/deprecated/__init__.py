@@ -1,1 +1,0 @@
-"""Keep released names working for the programs that import them. Fedward itself uses none of them."""
