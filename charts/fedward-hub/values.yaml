@@ -4,8 +4,7 @@ domain: ""
 
 # Namespaces in which jobs run. The operator can read Secrets and start pods only there; ["*"] means all namespaces.
 # Helm creates those that are missing, and never deletes one; with Argo CD or `helm template`, create them yourself.
-# Default: all namespaces, and an upgrade keeps what the hub had.
-researchNamespaces: []
+researchNamespaces: [research]
 
 # The ingress proxy is the only address that hospitals connect to. It forwards TLS connections without decrypting them.
 ingressProxy:
@@ -19,7 +18,7 @@ ingressProxy:
   service:
     # LoadBalancer, NodePort or ClusterIP.
     type: LoadBalancer
-    # Local shows the proxy the hospitals' addresses, and Cluster hides them. Default: Local for a new hub's LoadBalancer.
+    # Local shows the proxy the hospitals' addresses, and Cluster hides them. Default: Local for a LoadBalancer.
     externalTrafficPolicy: ""
     # Default: fedward-ingress-proxy. A load balancer gets a new address if this changes.
     name: ""
@@ -27,8 +26,8 @@ ingressProxy:
     port: null
     # Port on each node. Default: chosen by Kubernetes.
     nodePort: null
-    # The hospitals' addresses, as CIDRs. Other addresses cannot connect. By default, whoever reaches the load balancer
-    # also reaches this cluster's API server. To accept that without a warning, set [0.0.0.0/0].
+    # The hospitals' addresses, as CIDRs. Required for a LoadBalancer, because whoever reaches it also reaches this
+    # cluster's API server. If your firewall sets that limit, write [0.0.0.0/0].
     loadBalancerSourceRanges: []
     # Annotations for your load balancer. On AWS it is internal, so that hospitals cannot reach it, unless you set
     # service.beta.kubernetes.io/aws-load-balancer-scheme: internet-facing
@@ -38,6 +37,11 @@ ingressProxy:
   resources:
     requests: {cpu: 50m, memory: 32Mi}
     limits: {memory: 128Mi}
+  # Settings of its pods, as in Kubernetes. The chart adds the label selector to each spread constraint.
+  priorityClassName: ""
+  affinity: {}
+  topologySpreadConstraints: []
+  env: []
 
 # The operator runs the FederatedJobs.
 operator:
@@ -46,13 +50,18 @@ operator:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
+  # Settings of its pods, as in Kubernetes. The chart adds the label selector to each spread constraint.
+  priorityClassName: ""
+  affinity: {}
+  topologySpreadConstraints: []
+  env: []
 
 # Each job has its own aggregator with a volume for updates and models.
 aggregator:
   # Size of the volume.
   storage: 20Gi
-  # Request less if the job's plan shows that its model needs less. Default: true for a new hub.
-  fitStorage: null
+  # Request less if the job's plan shows that its model needs less.
+  fitStorage: true
   # StorageClass of the volume. Default: the cluster's default.
   storageClass: ""
   # Of each container that the operator starts for a job. The one that creates the first model needs the most memory.
@@ -106,8 +115,8 @@ crds:
 networkPolicy:
   # Create the network policies of this chart. Those of the aggregators always exist.
   enabled: true
-  # Test that a job's pod is isolated before a researcher's code runs in it. Default: true for a new hub.
-  verify: null
+  # Test that a job's pod is isolated before a researcher's code runs in it.
+  verify: true
   # Pods that may read metrics, as a list of NetworkPolicy peers.
   scrapers:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}

@@ -9,6 +9,8 @@ hub:
   address: ""
   # Certificate authority of the hub's API server, PEM.
   ca: ""
+  # Name in the certificate of the hub's API server. Default: kubernetes.default.svc.
+  serverName: ""
 invitation:
   # One-time token. Not needed any more once the site has joined.
   token: ""
@@ -25,6 +27,10 @@ proxy:
   url: ""
   # Existing Secret with the key HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT. Also set networkPolicy.hub.port.
   existingSecret: ""
+  # Further hosts to connect to without the proxy.
+  noProxy: []
+# DNS domain of this cluster, such as cluster.local. Connections to its names do not use the proxy.
+clusterDomain: ""
 
 # The operator checks each job against the policy and starts the training.
 operator:
@@ -33,6 +39,11 @@ operator:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
+  # Settings of its pods, as in Kubernetes. The chart adds the label selector to each spread constraint.
+  priorityClassName: ""
+  affinity: {}
+  topologySpreadConstraints: []
+  env: []
 
 # The gateway applies the privacy filters. Everything that the training sends passes through it.
 gateway:
@@ -52,6 +63,10 @@ gateway:
   resources:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 2Gi}
+  # Settings of its pod, as in Kubernetes.
+  priorityClassName: ""
+  affinity: {}
+  env: []
 
 # Counts the usable cases of each dataset. For the resources of training, see limits in the policy.
 inspection:

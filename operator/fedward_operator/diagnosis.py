@@ -109,10 +109,7 @@ def diagnose(objects: Sequence[Manifest]) -> list[ObjectProblem]:
 
 
 def _missing_limits(operator: Manifest) -> Iterator[ObjectProblem]:
-    """Yield a warning if the hub operator's Deployment is not restricted to certain namespaces.
-
-    An upgrade of the chart does not add that restriction.
-    """
+    """Yield a warning for each limit that the chart's values have turned off in the hub operator's Deployment."""
     if not option_of(operator, "--research-namespace"):
         message = (
             "the operator may read every Secret of this cluster, and start pods in every namespace; "
@@ -125,9 +122,6 @@ def _missing_limits(operator: Manifest) -> Iterator[ObjectProblem]:
             "if this cluster enforces them, set the chart's networkPolicy.verify to true"
         )
         yield _warning_of_hub(reasons.ISOLATION_NOT_VERIFIED, message)
-    if "--fit-storage" not in _arguments(operator):
-        message = "each job keeps a volume of the full size; set the chart's aggregator.fitStorage to true"
-        yield _warning_of_hub(reasons.STORAGE_NOT_FITTED, message)
 
 
 def check_proxy(services: Sequence[Manifest], config: Manifest) -> Iterator[ObjectProblem]:
@@ -144,7 +138,7 @@ def check_proxy(services: Sequence[Manifest], config: Manifest) -> Iterator[Obje
 
 
 def _check_balancer(service: Manifest) -> Iterator[ObjectProblem]:
-    """Yield a problem if a Service is the ingress proxy's load balancer, and has no address or admits everyone."""
+    """Yield a problem if a Service is the ingress proxy's load balancer, and has no address."""
     metadata, spec = service["metadata"], service["spec"]
     if spec["type"] != "LoadBalancer" or (metadata.get("labels") or {}).get(LABEL_COMPONENT) != "ingress-proxy":
         return
@@ -159,17 +153,13 @@ def _check_balancer(service: Manifest) -> Iterator[ObjectProblem]:
         )
         level = Level.WARNING if is_new else Level.ERROR
         yield ObjectProblem(level, subject, reasons.LOAD_BALANCER_PENDING, message, command)
-    if not spec.get("loadBalancerSourceRanges"):
-        message = (
-            "whoever reaches the load balancer also reaches this cluster's API server; list the hospitals' addresses "
-            "in the chart's ingressProxy.service.loadBalancerSourceRanges, or 0.0.0.0/0 to accept this"
-        )
-        yield ObjectProblem(Level.WARNING, subject, reasons.API_SERVER_EXPOSED, message, command)
 
 
 def _warning_of_hub(reason: str, message: str) -> ObjectProblem:
     """Return a warning that this hub lacks a restriction which a newly installed hub has."""
-    return ObjectProblem(Level.WARNING, "hub", reason, message, "read docs/how-to/hub-admin.md#add-missing-limits")
+    return ObjectProblem(
+        Level.WARNING, "hub", reason, message, f"read docs/reference/troubleshooting.md#{reason.lower()}"
+    )
 
 
 def deployments_named(name: str, objects: Sequence[Manifest]) -> list[Manifest]:

@@ -139,12 +139,10 @@ POD_FAILURE_POLICY = "PodFailurePolicy"
 
 # The hub's load balancer
 LOAD_BALANCER_PENDING = "LoadBalancerPending"
-API_SERVER_EXPOSED = "ApiServerExposed"
 
 # The hub lacks a limit
 ALL_NAMESPACES = "AllNamespaces"
 ISOLATION_NOT_VERIFIED = "IsolationNotVerified"
-STORAGE_NOT_FITTED = "StorageNotFitted"
 CONNECTIONS_NOT_LIMITED = "ConnectionsNotLimited"
 
 # A job is not logged to MLflow

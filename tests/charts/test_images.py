@@ -30,12 +30,10 @@ def charts(tmp_path_factory):
     [
         ("hub", "ours/", {}, f":{VERSION}@{PUSHED}", False),
         ("site", "ours", {"tag": VERSION}, f":{VERSION}@{PUSHED}", False),
-        ("site", "ours", {"digest": PUSHED}, f"@{PUSHED}", False),
         ("site", "ours", {"tag": f"{VERSION}@{OTHER}"}, f":{VERSION}@{OTHER}", True),
         ("site", "mirror", {}, f":{VERSION}", False),
         ("site", "mirror", {"tag": f"{VERSION}@{OTHER}"}, f":{VERSION}@{OTHER}", False),
         ("site", "mirror", {"tag": f"0.0.9@{OTHER}"}, f":0.0.9@{OTHER}", True),
-        ("hub", "mirror", {"digest": OTHER}, f"@{OTHER}", True),
     ],
 )
 def test_an_image_has_the_pushed_digest_unless_the_values_pin_another(charts, part, registry, image, ending, is_pinned):

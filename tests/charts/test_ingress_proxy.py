@@ -57,7 +57,7 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, DnsSe
     if not (shutil.which("nginx") and MODULES.exists()):
         pytest.skip("no nginx with its stream module")
     folder, dns, (port, health) = tmp_path_factory.mktemp("proxy"), DnsServer(), free_ports(2)
-    limited = {"connectionsPerAddress": LIMIT, "service": {"externalTrafficPolicy": "Local"}}
+    limited = {"connectionsPerAddress": LIMIT}
     manifests = render("hub", values={"ingressProxy": limited})
     text: str = of_kind(manifests, "ConfigMap")["fedward-ingress-proxy"]["data"]["nginx.conf"]
     for original, local in (
@@ -115,10 +115,10 @@ def test_one_public_address_cannot_keep_others_out(proxy: tuple[int, DnsServer])
 @pytest.mark.parametrize(
     "values",
     [
-        {},
+        {"service": {"type": "NodePort"}},
         {"service": {"externalTrafficPolicy": "Cluster"}},
         {"service": {"type": "ClusterIP", "externalTrafficPolicy": "Local"}},
-        {"service": {"externalTrafficPolicy": "Local"}, "connectionsPerAddress": 0},
+        {"connectionsPerAddress": 0},
     ],
 )
 def test_there_is_no_limit_where_the_service_hides_addresses_or_none_is_wanted(values: dict[str, object]) -> None:

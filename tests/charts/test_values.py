@@ -36,6 +36,15 @@ WRONG: list[tuple[str, dict[str, Any], str]] = [
     ("hub", {"tracking": {"servers": []}}, "at '/tracking/servers': minItems: got 0, want 1"),
     ("hub", {"networkPolicy": {"scrapers": [{}]}}, "at '/networkPolicy/scrapers/0': minProperties: got 0, want 1"),
     ("site", {"networkPolicy": {"hub": {"cidrs": []}}}, "at '/networkPolicy/hub/cidrs': minItems"),
+    ("hub", {"ingressProxy": {"service": {"loadBalancerSourceRanges": []}}}, "list the hospitals' public addresses"),
+    # Values that earlier charts had are never ignored.
+    *(("hub", {name: {}}, f"'{name}' not allowed") for name in ("door", "metrics", "dashboards", "tracing")),
+    *(("site", {name: {}}, f"'{name}' not allowed") for name in ("metrics", "dashboards", "tracing")),
+    *((part, {"global": {"imageRegistry": "ours"}}, "'imageRegistry' not allowed") for part in CHARTS),
+    *((part, {"images": {"trainer": {"digest": ""}}}, "'digest' not allowed") for part in CHARTS),
+    *((part, {"operator": {"nodeSelector": {}}}, "'nodeSelector' not allowed") for part in CHARTS),
+    ("hub", {"authority": {"certManager": {"enabled": True}}}, "'certManager' not allowed"),
+    ("site", {"networkPolicy": {"hub": {"ports": [443]}}}, "'ports' not allowed"),
 ]
 
 
@@ -53,7 +62,9 @@ def test_the_hub_may_have_an_ipv6_address() -> None:
     assert f'"--hub={address}"' in json.dumps(render("site", values={"hub": {"address": address}}))
 
 
-@pytest.mark.parametrize(("listed", "bound"), [([], {None}), (["*"], {None}), (["liver", "2027"], {"liver", "2027"})])
+@pytest.mark.parametrize(
+    ("listed", "bound"), [([], {"research"}), (["*"], {None}), (["liver", "2027"], {"liver", "2027"})]
+)
 def test_without_a_cluster_the_operator_is_limited_only_by_the_values(listed: list[str], bound: set[str]) -> None:
     manifests = render("hub", values={"researchNamespaces": listed})
     bindings = [each for each in manifests if each.get("roleRef", {}).get("name") == "fedward-hub-jobs"]
@@ -77,11 +88,58 @@ def test_without_a_cluster_a_chart_is_rendered_the_same_whatever_kinds_exist(par
     assert {line.strip() for line in text.splitlines() if "helm.sh/hook:" in line} == {"helm.sh/hook: test"}
 
 
-def test_the_manuals_hub_has_its_limits_although_it_is_only_rendered() -> None:
+@pytest.mark.parametrize("left_open", [(), ("--set=networkPolicy.verify=null,aggregator.fitStorage=null",)])
+def test_the_manuals_hub_has_its_limits_although_it_is_only_rendered(left_open) -> None:
     (values,) = tutorials.yaml_blocks("how-to/hub-admin.md", "Install the chart")
-    text = run("template", "fedward", CHARTS["hub"], "--values", "-", given=values)
-    for limit in ("--verify-isolation", "--fit-storage", "externalTrafficPolicy: Local"):
+    text = run("template", "fedward", CHARTS["hub"], "--values", "-", *left_open, given=values)
+    for limit in ("--verify-isolation", "--fit-storage", "--research-namespace=research", "limit_conn "):
         assert limit in text
+
+
+def test_a_limit_of_the_hub_can_be_turned_off():
+    text = json.dumps(render("hub", values={"networkPolicy": {"verify": False}, "aggregator": {"fitStorage": False}}))
+    assert "--verify-isolation" not in text
+    assert "--fit-storage" not in text
+
+
+def test_names_that_look_like_numbers_stay_text():
+    values = {"site": "101", "gateway": {"state": {"storageClass": "2"}, "audit": {"existingClaim": "3"}}}
+    manifests = render("site", "everything", values)
+    assert list(of_kind(manifests, "SitePolicy")) == ["101"]
+    assert of_kind(manifests, "PersistentVolumeClaim")["fedward-gateway-state"]["spec"]["storageClassName"] == "2"
+    assert '"claimName": "3"' in json.dumps(manifests)
+
+
+@pytest.mark.parametrize(
+    ("part", "component", "name"),
+    [
+        ("hub", "operator", "fedward-hub-operator"),
+        ("hub", "ingressProxy", "fedward-ingress-proxy"),
+        ("site", "operator", "fedward-site-operator"),
+        ("site", "gateway", "fedward-gateway"),
+    ],
+)
+def test_a_component_takes_its_own_scheduling_and_environment(part, component, name):
+    variable = {"name": "TZ", "value": "UTC"}
+    settings = {"priorityClassName": "high", "affinity": {"nodeAffinity": {}}}
+    if component != "gateway":
+        settings["topologySpreadConstraints"] = [{"topologyKey": "zone", "maxSkew": 1}]
+    deployment = of_kind(render(part, values={component: settings | {"env": [variable]}}), "Deployment")[name]["spec"]
+    pod = deployment["template"]["spec"]
+    for constraint in pod.get("topologySpreadConstraints", ()):
+        assert constraint.pop("labelSelector") == deployment["selector"]
+    assert {field: pod[field] for field in settings} == settings
+    assert variable in pod["containers"][0]["env"]
+
+
+def test_a_site_takes_the_details_of_its_proxy_and_hub():
+    proxy = {"url": "http://10.20.30.40", "noProxy": ["pacs.example"]}
+    values = {"proxy": proxy, "clusterDomain": "cluster.example", "hub": {"serverName": "api.example"}}
+    text = json.dumps(render("site", values=values))
+    assert '"http://10.20.30.40:80"' in text
+    assert '"port": 80}' in text
+    assert ',.cluster.example,pacs.example"' in text
+    assert '"--hub-server-name=api.example"' in text
 
 
 @pytest.mark.parametrize(
@@ -114,16 +172,9 @@ def test_a_misspelt_field_of_the_policy_is_refused_instead_of_dropped(policy, fi
     assert f"{field}: a policy has no such field" in str(refused.value)
 
 
-@pytest.mark.parametrize(
-    ("part", "values", "named"),
-    [
-        ("hub", "imageRegistry=ours", ["loadBalancerSourceRanges"]),
-        ("hub", "ingressProxy.service.loadBalancerSourceRanges={192.0.2.0/24}", ["imageRegistry"]),
-        ("hub", "imageRegistry=ours,ingressProxy.service.type=ClusterIP", []),
-        ("site", "imageRegistry=", ["imageRegistry"]),
-    ],
-)
-def test_the_notes_warn_of_an_open_load_balancer_and_of_a_missing_registry(part, values, named):
+@pytest.mark.parametrize("part", CHARTS)
+@pytest.mark.parametrize("registry", ["", "ours"])
+def test_the_notes_warn_of_a_missing_registry(part, registry):
     command = ("install", part, CHARTS[part], "--dry-run=client", "--values", VALUES / part / "defaults.yaml")
-    notes = run(*command, "--set", values).partition("NOTES:")[2]
-    assert [value for value in ("loadBalancerSourceRanges", "imageRegistry") if value in notes] == named
+    notes = run(*command, f"--set=imageRegistry={registry}").partition("NOTES:")[2]
+    assert ("imageRegistry" in notes) == (not registry)

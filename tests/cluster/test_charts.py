@@ -518,29 +518,25 @@ def test_monitoring_without_the_prometheus_operator_is_refused_with_a_hint(clini
 
 
 @pytest.mark.usefixtures("_helm")
-def test_the_first_release_is_upgraded_with_its_values_and_keeps_its_public_service(tmp_path: Path) -> None:
-    tree = releases.unpacked("91788e6")
-    own = {"hub": "door.service.type=NodePort,door.service.nodePort=30443", "site": "crds.enabled=false"}
+def test_an_upgrade_keeps_the_name_of_the_public_service_and_the_selector_of_the_operator(tmp_path: Path) -> None:
+    """Hubs from the first release still have a Service and a selector with the names of that time."""
+    earlier = shutil.copytree(CHARTS["hub"], tmp_path / "earlier")
+    operator = earlier / "templates/operator.yaml"
+    operator.write_text(operator.read_text().replace('"component" "hub-operator"', '"component" "operator"'))
     with control_plane(tmp_path, "first") as plane:
         access = ("--kubeconfig", plane.admin_kubeconfig, "--namespace", NAMESPACE)
-        for part, chart in CHARTS.items():
-            values = ("--values", tree / f"tests/charts/values/{part}/defaults.yaml", "--set", own[part])
-            run("install", part, tree / "charts" / chart.name, "--create-namespace", *values, *access)
+        values = ("--values", VALUES / "hub/defaults.yaml", *access)
+        run("install", "hub", earlier, "--create-namespace", "--set=ingressProxy.service.name=fedward-door", *values)
         cluster = Cluster("hub", plane)
         before = cluster.look("service", "fedward-door")
 
-        for part, chart in CHARTS.items():
-            assert "deprecated" in run("upgrade", part, chart, "--reuse-values", *access)
-        renamed = "domain=fed.example.org," + own["hub"].replace("door", "ingressProxy")
-        assert "deprecated" not in run("upgrade", "hub", CHARTS["hub"], "--reset-values", "--set", renamed, *access)
+        run("upgrade", "hub", CHARTS["hub"], *values)
 
-        service = cluster.look("service", "fedward-door")
-        assert service["metadata"]["uid"] == before["metadata"]["uid"]
-        assert service["spec"]["ports"] == before["spec"]["ports"]
-        for name in ("fedward-hub-operator", "fedward-site-operator", "fedward-ingress-proxy"):
-            labels = cluster.look("deployment", name)["spec"]["template"]["metadata"]["labels"].items()
-            assert cluster.look("networkpolicy", name)["spec"]["podSelector"]["matchLabels"].items() <= labels
-        assert service["spec"]["selector"].items() <= labels
+        assert cluster.look("service", "fedward-door")["metadata"]["uid"] == before["metadata"]["uid"]
+        labels = cluster.look("deployment", "fedward-hub-operator")["spec"]["template"]["metadata"]["labels"]
+        assert labels["app.kubernetes.io/component"] == "operator"
+        selected = cluster.look("networkpolicy", "fedward-hub-operator")["spec"]["podSelector"]["matchLabels"]
+        assert selected.items() <= labels.items()
 
 
 @pytest.mark.thorough
@@ -555,7 +551,7 @@ def test_the_manuals_commands_upgrade_the_previous_release_and_keep_its_values(t
         for claim in CLAIMS:
             make_volume(plane, NAMESPACE, claim)
         for part, (release, *more) in own.items():
-            values = ("--values", tree / f"tests/charts/values/{part}/defaults.yaml", "--set", "operator.replicas=2")
+            values = ("--values", VALUES / part / "defaults.yaml", "--set", "operator.replicas=2")
             run("install", release, tree / "charts" / CHARTS[part].name, "--create-namespace", *values, *more, *access)
             assert run_kubectl(plane, "wait", "--for=condition=Established", "crd", "--all").returncode == 0
         policy = cluster.look("spol", "north")

@@ -9,6 +9,7 @@ from hack.federation import helm
 from hack.federation.commands import environment, kubectl_of, run_kubectl
 from hack.federation.operators import jobs, make, names
 from hack.kube.waiting import wait_until
+from hack.releases import RELEASES
 from tests import releases, tutorials
 from tests.cluster.invitations import Invitation
 
@@ -20,9 +21,8 @@ PAGE = "how-to/hub-admin.md"
 COMMANDS = [
     *tutorials.commands(PAGE, "Research namespaces"),
     *tutorials.commands(PAGE, "Storage"),
-    *tutorials.commands(PAGE, "Add missing limits"),
 ]
-MISSING_LIMITS = {"AllNamespaces", "IsolationNotVerified", "StorageNotFitted", "ConnectionsNotLimited"}
+MISSING_LIMITS = {"AllNamespaces", "IsolationNotVerified", "ConnectionsNotLimited"}
 CHART = helm.CHARTS["hub"]
 
 
@@ -40,7 +40,8 @@ class Release:
         return helm.run(verb, "fedward", *more, *self.access)
 
     def install(self, *more, chart=CHART):
-        self.helm("install", chart, "--create-namespace", "--set", "domain=fed.example.org,crds.enabled=false", *more)
+        values = ("--values", helm.VALUES / "hub/defaults.yaml", "--set", "crds.enabled=false")
+        self.helm("install", chart, "--create-namespace", *values, *more)
 
     def upgrade(self, *more):
         self.helm("upgrade", CHART, "--reset-then-reuse-values", *more)
@@ -91,7 +92,7 @@ def release(federation):
 
 def test_a_hub_runs_jobs_only_in_its_research_namespaces(federation, release):
     north = federation.invite("north")
-    release.install("--set", "researchNamespaces={research}")
+    release.install()
     operator = release.start_operator()
     federation.namespace = "research"
     federation.submit("first", [north])
@@ -133,14 +134,14 @@ def test_a_hub_runs_jobs_only_in_its_research_namespaces(federation, release):
 
 
 @pytest.mark.thorough
-def test_a_hub_without_the_value_creates_no_namespace_and_helm_never_deletes_one(federation, release):
+def test_a_hub_for_all_namespaces_creates_no_namespace_and_helm_never_deletes_one(federation, release):
     def namespaces():
         found = federation.hub.request("GET", "/api/v1/namespaces")["items"]
         return {each["metadata"]["name"] for each in found if each["status"]["phase"] == "Active"}
 
-    release.install()
+    release.install("--set", "researchNamespaces={*}")
     assert "kind: Namespace\n" not in helm.run("get", "manifest", "fedward", *release.access)
-    kubectl_of(federation.hub)(["create", "namespace", release.team])  # as the manual of 0.5 says
+    kubectl_of(federation.hub)(["create", "namespace", release.team])
     wait_until("it may run jobs there", lambda: release.may("create", "jobs", release.team))
     assert release.missing_limits() == {"AllNamespaces"}
 
@@ -152,19 +153,13 @@ def test_a_hub_without_the_value_creates_no_namespace_and_helm_never_deletes_one
 
 
 @pytest.mark.thorough
-def test_an_upgraded_hub_keeps_what_it_had_until_its_administrator_follows_the_doctor(federation, release):
-    release.install(chart=releases.unpacked("94b1868a") / "charts/fedward-hub")
+def test_an_upgrade_gives_a_hub_the_limits_that_it_lacked(federation, release):
+    off = "networkPolicy.verify=false,ingressProxy.service.externalTrafficPolicy=Cluster"
+    release.install("--set", off, chart=releases.unpacked(RELEASES[-1]) / "charts/fedward-hub")
+    assert release.missing_limits() == MISSING_LIMITS
 
-    for _ in range(2):
-        release.upgrade()
-        wait_until("it may run jobs anywhere", lambda: release.may("create", "jobs", federation.namespace))
-        assert release.missing_limits() == MISSING_LIMITS
-    assert release.read("service", "fedward-ingress-proxy")["spec"]["externalTrafficPolicy"] == "Cluster"
-    printed = release.type("fedward doctor", may_fail=True)  # simulated nodes may not have started the pods yet
-    assert all(reason in printed for reason in MISSING_LIMITS)
-
-    release.write_values("Research namespaces", "Add missing limits")
-    release.type("helm upgrade")
+    values = ("--values", helm.VALUES / "hub/defaults.yaml", "--set", "crds.enabled=false")
+    release.helm("upgrade", CHART, *values, "--set", f"researchNamespaces={{{release.team}}}")
     assert release.missing_limits() == set()
     wait_until("it is limited", lambda: not release.may("create", "jobs", federation.namespace))
     assert release.may("create", "jobs", release.team)
@@ -186,9 +181,8 @@ def test_only_a_new_namespace_gets_a_pod_security_level_and_the_doctor_names_the
         assert done.returncode == 0 or "violates PodSecurity" in done.stderr, done.stderr
         return done.returncode != 0
 
-    release.install(
-        "--set", f"researchNamespaces={{{old}}}", chart=releases.unpacked("6db2e44b") / "charts/fedward-hub"
-    )
+    kubectl(["create", "namespace", old])
+    release.install("--set", f"researchNamespaces={{{old}}}")
     release.upgrade("--set", f"researchNamespaces={{{old},{new}}}")
 
     assert (refuses_privileges(old), refuses_privileges(new)) == (False, True)

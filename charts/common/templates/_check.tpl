@@ -30,8 +30,7 @@ rules:
 
 {{/* Runs a command of the operator under the check's network policy; takes root, name, account, arguments, annotations and seconds. */}}
 {{- define "fedward.checkPod" -}}
-{{- $pod := dict "root" .root "component" "check" "name" .name "annotations" .annotations "labels" (dict "fedward.io/component" (first .arguments)) }}
-{{- $_ := set $pod "settings" (pick .root.Values.operator "nodeSelector" "tolerations") -}}
+{{- $pod := dict "root" .root "component" "check" "name" .name "annotations" .annotations "labels" (dict "fedward.io/component" (first .arguments)) -}}
 apiVersion: v1
 kind: Pod
 metadata: {{- include "fedward.metadata" $pod | nindent 2 }}
@@ -40,7 +39,7 @@ spec:
   activeDeadlineSeconds: {{ .seconds }}
   serviceAccountName: {{ .account }}
   automountServiceAccountToken: true
-  {{- include "fedward.componentPod" $pod | nindent 2 }}
+  {{- include "fedward.pod" .root | nindent 2 }}
   containers:
     - name: {{ first .arguments }}
       {{- include "fedward.container" (dict "root" .root "image" "operator" "resources" .root.Values.operator.resources) | nindent 6 }}

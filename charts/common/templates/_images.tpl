@@ -2,15 +2,11 @@
 
 {{- define "fedward.image" -}}
 {{- $tag := (index .root.Values.images .image).tag | default .root.Chart.AppVersion }}
-{{- with include "fedward.deprecated.digest" . }}
-  {{- include "fedward.repository" $ }}{{ . }}
-{{- else }}
-  {{- include "fedward.withDigest" (dict "root" .root "name" (printf "%s:%s" (include "fedward.repository" .) $tag)) }}
-{{- end }}
+{{- include "fedward.withDigest" (dict "root" .root "name" (printf "%s:%s" (include "fedward.repository" .) $tag)) }}
 {{- end }}
 
 {{- define "fedward.repository" -}}
-{{- with include "fedward.deprecated.registry" . | default .root.Values.imageRegistry }}{{ trimSuffix "/" . }}/{{ end }}
+{{- with .root.Values.imageRegistry }}{{ trimSuffix "/" . }}/{{ end }}
 {{- (index .root.Values.images .image).repository }}
 {{- end }}
 
@@ -29,7 +25,7 @@ NAME@DIGEST. They are not values, because an upgrade can reuse those. Another re
 {{/* Lists the images that the values hold at another version or build than the chart's; takes the chart's context. */}}
 {{- define "fedward.pinnedImages" -}}
 {{- $pinned := list }}
-{{- range $key := omit .Values.images "door" | keys | sortAlpha }}
+{{- range $key := keys .Values.images | sortAlpha }}
   {{- $of := dict "root" $ "image" $key }}
   {{- $used := include "fedward.image" $of }}
   {{- $name := printf "%s:%s" (include "fedward.repository" $of) $.Chart.AppVersion }}
@@ -63,7 +59,7 @@ annotations:
 {{/* For NOTES.txt; takes the chart's context. */}}
 {{- define "fedward.registry.warning" -}}
 {{- $unqualified := list }}
-{{- range omit .Values.images "door" | keys | sortAlpha }}
+{{- range keys .Values.images | sortAlpha }}
   {{- $repository := include "fedward.repository" (dict "root" $ "image" .) }}
   {{- if not (contains "/" $repository) }}{{ $unqualified = append $unqualified $repository }}{{ end }}
 {{- end }}

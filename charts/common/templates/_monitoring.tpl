@@ -1,15 +1,3 @@
-{{/* Which monitoring objects to create, and their settings; takes the chart's context. */}}
-{{- define "fedward.monitoringParts" -}}
-{{- $values := .Values.monitoring | default dict }}
-{{- $parts := dict
-  "monitors" (pick $values "enabled" "labels")
-  "scrape" (dict "port" "metrics" "interval" "30s")
-  "rules" (pick $values "enabled" "labels" "runbookUrl")
-  "dashboards" (dict "enabled" $values.enabled "label" "grafana_dashboard" "labelValue" "1" "prefix" .Chart.Name) }}
-{{- include "fedward.deprecated.monitoring" (dict "root" . "parts" $parts) }}
-{{- toYaml $parts }}
-{{- end }}
-
 {{/*
 Prometheus's template for an alert's label namespace, by which an AlertmanagerConfig routes; takes the chart's context.
 At the hub, an alert about a job belongs to the job's namespace. An alert without any gets that of the release.
@@ -24,33 +12,31 @@ Objects for the Prometheus Operator and Grafana; takes the chart's context.
 The alert rules are the files in rules/, the dashboards those in dashboards/.
 */}}
 {{- define "fedward.monitoring" -}}
-{{- $parts := include "fedward.monitoringParts" . | fromYaml }}
-{{- $monitoring := dict "root" . "component" "monitoring" "name" .Chart.Name }}
-{{- if $parts.monitors.enabled }}
+{{- if .Values.monitoring.enabled }}
+{{- $monitoring := dict "root" . "component" "monitoring" "name" .Chart.Name "labels" .Values.monitoring.labels }}
 {{- if and (not (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/ServiceMonitor")) (include "fedward.isInstalled" .) }}
   {{- fail "monitoring.enabled: this cluster has no Prometheus Operator; install it first, or set monitoring.enabled=false" }}
 {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata: {{- include "fedward.metadata" (set $monitoring "labels" $parts.monitors.labels) | nindent 2 }}
+metadata: {{- include "fedward.metadata" $monitoring | nindent 2 }}
 spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: {{ .Chart.Name }}
-      app.kubernetes.io/instance: {{ .Release.Name }}
-  endpoints: {{- list $parts.scrape | toYaml | nindent 4 }}
-{{- end }}
-{{- if $parts.rules.enabled }}
+      app.kubernetes.io/instance: {{ quote .Release.Name }}
+  endpoints:
+    - {port: metrics, interval: 30s}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata: {{- include "fedward.metadata" (set $monitoring "labels" $parts.rules.labels) | nindent 2 }}
+metadata: {{- include "fedward.metadata" $monitoring | nindent 2 }}
 spec:
   groups:
     {{- range $path, $_ := .Files.Glob "rules/*.yaml" }}
     {{- $rules := $.Files.Get $path }}
-    {{- with $parts.rules.runbookUrl }}
+    {{- with $.Values.monitoring.runbookUrl }}
       {{- $rules = replace "runbook_url: " (printf "runbook_url: %s/" (trimSuffix "/" .)) $rules }}
     {{- end }}
     {{- $groups := (fromYaml $rules).groups }}
@@ -63,15 +49,12 @@ spec:
     {{- end }}
     {{- toYaml $groups | nindent 4 }}
     {{- end }}
-{{- end }}
-{{- if $parts.dashboards.enabled }}
-{{- $settings := $parts.dashboards }}
-{{- $dashboard := dict "root" . "component" "monitoring" "namespace" $settings.namespace "labels" (dict $settings.label $settings.labelValue) "annotations" $settings.annotations }}
+{{- $dashboard := dict "root" . "component" "monitoring" "labels" (dict "grafana_dashboard" "1") }}
 {{- range $path, $_ := .Files.Glob "dashboards/*.json" }}
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata: {{- include "fedward.metadata" (set $dashboard "name" (printf "%s-dashboard-%s" $settings.prefix (base $path | trimSuffix ".json"))) | nindent 2 }}
+metadata: {{- include "fedward.metadata" (set $dashboard "name" (printf "%s-dashboard-%s" $.Chart.Name (base $path | trimSuffix ".json"))) | nindent 2 }}
 data:
   {{- /* Grafana's sidecar writes the keys of all charts into one folder. */}}
   fedward-{{ base $path }}: | {{- $.Files.Get $path | trim | nindent 4 }}

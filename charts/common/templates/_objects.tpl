@@ -12,8 +12,16 @@ Metadata, pods and roles. Each template takes a dict:
 
 {{- define "fedward.selector" -}}
 app.kubernetes.io/name: {{ .root.Chart.Name }}
-app.kubernetes.io/instance: {{ .root.Release.Name }}
-app.kubernetes.io/component: {{ include "fedward.deprecated.component" . | default .component }}
+app.kubernetes.io/instance: {{ quote .root.Release.Name }}
+app.kubernetes.io/component: {{ include "fedward.installedComponent" . | default .component }}
+{{- end }}
+
+{{/* The component label of an installed operator, because a Deployment's selector cannot change. */}}
+{{- define "fedward.installedComponent" -}}
+{{- if hasSuffix "-operator" .component }}
+  {{- $installed := lookup "apps/v1" "Deployment" .root.Release.Namespace (printf "fedward-%s" .component) }}
+  {{- dig "spec" "selector" "matchLabels" "app.kubernetes.io/component" "" $installed }}
+{{- end }}
 {{- end }}
 
 {{/* On EKS, a network policy allows a Service's address only if the Service selects the label that the policy names. */}}
@@ -23,16 +31,16 @@ fedward.io/component: {{ .component }}
 {{- end }}
 
 {{- define "fedward.metadata" -}}
-name: {{ .name }}
+name: {{ quote .name }}
 {{- if not .cluster }}
-namespace: {{ .namespace | default .root.Release.Namespace }}
+namespace: {{ .namespace | default .root.Release.Namespace | quote }}
 {{- end }}
-{{ include "fedward.podMetadata" (omit . "settings") }}
+{{ include "fedward.podMetadata" . }}
 {{- end }}
 
 {{/*
 Labels and annotations of all objects and pods; takes the chart's context. The defaults keep meshes out. They are not in
-values.yaml, where --reuse-values would lose them after an upgrade from an older chart.
+values.yaml, where --reuse-values would lose them.
 */}}
 {{- define "fedward.commonMetadata" -}}
 labels: {{- merge (dict) (.Values.commonLabels | default dict) (dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none") | toYaml | nindent 2 }}
@@ -42,7 +50,6 @@ annotations: {{- merge (dict) (.Values.commonAnnotations | default dict) (dict "
 {{/* Network policies select pods by fedward.io/component, so commonLabels must not override these labels. */}}
 {{- define "fedward.podMetadata" -}}
 {{- $common := include "fedward.commonMetadata" .root | fromYaml }}
-{{- with .settings }}{{ $common = mergeOverwrite $common (include "fedward.deprecated.podMetadata" . | fromYaml) }}{{ end }}
 {{- $labels := dict
   "fedward.io/component" .component
   "app.kubernetes.io/version" .root.Chart.AppVersion
@@ -74,7 +81,26 @@ tolerations: {{- toYaml . | nindent 2 }}
 
 {{/* The same for the pods of one component; takes root, component and settings. */}}
 {{- define "fedward.componentPod" -}}
-{{- merge (include "fedward.deprecated.scheduling" . | fromYaml) (include "fedward.pod" .root | fromYaml) | toYaml }}
+{{ include "fedward.pod" .root }}
+{{- with .settings.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- with .settings.affinity }}
+affinity: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .settings.topologySpreadConstraints }}
+topologySpreadConstraints:
+  {{- range . }}
+  - {{ merge (dict "labelSelector" (dict "matchLabels" (include "fedward.selector" $ | fromYaml))) . | toJson }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Further environment variables of one component; takes its settings. */}}
+{{- define "fedward.env" -}}
+{{- with .env }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{/* Image, security context and resources of a container; takes root, image (a key of images) and resources. */}}
@@ -124,7 +150,7 @@ roleRef:
   kind: {{ ternary "ClusterRole" "Role" (or (hasKey . "cluster") (hasKey . "clusterRole")) }}
   name: {{ .name }}
 subjects:
-  - {kind: ServiceAccount, name: {{ .account | default .name }}, namespace: {{ .root.Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ .account | default .name }}, namespace: {{ quote .root.Release.Namespace }}}
 {{- end }}
 
 {{/*

@@ -6,8 +6,12 @@
 {{ .Values.ingressProxy.host | default (include "fedward.domain" .) }}:{{ .Values.ingressProxy.port }}
 {{- end }}
 
+{{/* An installed Service named fedward-door keeps that name, because a new Service would get another public address. */}}
 {{- define "fedward.serviceName" -}}
-{{ coalesce .Values.ingressProxy.service.name (include "fedward.deprecated.serviceName" .) "fedward-ingress-proxy" }}
+{{- if .Values.ingressProxy.service.name }}{{ .Values.ingressProxy.service.name }}
+{{- else if lookup "v1" "Service" .Release.Namespace "fedward-door" }}fedward-door
+{{- else }}fedward-ingress-proxy
+{{- end }}
 {{- end }}
 
 {{- define "fedward.servicePort" -}}

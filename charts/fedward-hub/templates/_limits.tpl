@@ -1,19 +1,4 @@
-{{/*
-Limits that would break a hub of an earlier release. A new installation gets them, and an upgrade keeps what the hub had.
-Unless noted, a template takes the chart's context.
-*/}}
-
-{{/*
-Returns what the ConfigMap fedward-hub records for a setting that the values leave open; takes root, key, new and earlier.
-Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlier one, so it gets the earlier behaviour.
-*/}}
-{{- define "fedward.recorded" -}}
-{{- $record := lookup "v1" "ConfigMap" .root.Release.Namespace "fedward-hub" }}
-{{- if $record }}{{ dig "data" .key .earlier $record }}
-{{- else if include "fedward.isInstalled" .root }}{{ .new }}
-{{- else }}{{ .earlier }}
-{{- end }}
-{{- end }}
+{{/* What the hub's operator and proxy are limited to. Each template takes the chart's context. */}}
 
 {{/* The namespaces with a planned job that has not ended, with commas, unless they are being deleted. */}}
 {{- define "fedward.namespacesWithJobs" -}}
@@ -32,19 +17,16 @@ Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlie
 
 {{/* The namespaces in which the operator runs jobs, with commas, or * for all. */}}
 {{- define "fedward.researchNamespaces" -}}
-{{- if has "*" (.Values.researchNamespaces | default list) }}*
-{{- else if .Values.researchNamespaces }}{{ .Values.researchNamespaces | uniq | join "," }}
-{{- else }}
-  {{- /* Also in a new hub: scripts create their namespaces after the installation, and a backup brings its own. */}}
-  {{- include "fedward.recorded" (dict "root" . "key" "researchNamespaces" "new" "*" "earlier" "*") }}
-{{- end }}
+{{- $listed := .Values.researchNamespaces | default (list "research") }}
+{{- if has "*" $listed }}*{{ else }}{{ $listed | uniq | join "," }}{{ end }}
 {{- end }}
 
 {{/* Fails if the values take a namespace from the operator while a job runs there: nothing could stop that job any more. */}}
 {{- define "fedward.checkResearchNamespaces" -}}
 {{- $wanted := include "fedward.researchNamespaces" . | splitList "," }}
-{{- $before := include "fedward.recorded" (dict "root" . "key" "researchNamespaces" "new" "" "earlier" "*") | splitList "," }}
-{{- if not (has "*" $wanted) }}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace "fedward-hub" }}
+{{- if and $installed (not (has "*" $wanted)) }}
+  {{- $before := dig "data" "researchNamespaces" "*" $installed | splitList "," }}
   {{- range include "fedward.namespacesWithJobs" . | splitList "," | compact }}
     {{- if and (not (has . $wanted)) (or (has . $before) (has "*" $before)) }}
       {{- fail (printf "researchNamespaces: the namespace %s has a job that has not ended; add it to the list, or delete that job" .) }}
@@ -53,19 +35,12 @@ Without a cluster to ask, as in Argo CD, a new hub cannot be told from an earlie
 {{- end }}
 {{- end }}
 
-{{/* Returns true or false for a limit that is on in a new hub; takes root, key and the value, which may be null. */}}
-{{- define "fedward.switch" -}}
-{{- if kindIs "bool" .value }}{{ .value }}
-{{- else }}{{ include "fedward.recorded" (dict "root" .root "key" .key "new" "true" "earlier" "false") }}
+{{/* The addresses that may reach the proxy's load balancer, and through it this cluster's API server. */}}
+{{- define "fedward.sourceRanges" -}}
+{{- with .Values.ingressProxy.service.loadBalancerSourceRanges }}{{ toYaml . }}
+{{- else }}
+  {{- fail "ingressProxy.service.loadBalancerSourceRanges: list the hospitals' public addresses, for example [192.0.2.0/24], because whoever reaches the load balancer also reaches this cluster's API server. If your firewall sets that limit, write [0.0.0.0/0]" }}
 {{- end }}
-{{- end }}
-
-{{- define "fedward.verifiesIsolation" -}}
-{{- include "fedward.switch" (dict "root" . "key" "verifyIsolation" "value" .Values.networkPolicy.verify) }}
-{{- end }}
-
-{{- define "fedward.fitsStorage" -}}
-{{- include "fedward.switch" (dict "root" . "key" "fitStorage" "value" .Values.aggregator.fitStorage) }}
 {{- end }}
 
 {{/*
@@ -75,7 +50,7 @@ because it then answers only on the nodes that run a proxy.
 {{- define "fedward.trafficPolicy" -}}
 {{- $service := .Values.ingressProxy.service }}
 {{- if eq $service.type "LoadBalancer" }}
-  {{- $service.externalTrafficPolicy | default (include "fedward.recorded" (dict "root" . "key" "externalTrafficPolicy" "new" "Local" "earlier" "")) }}
+  {{- $service.externalTrafficPolicy | default "Local" }}
 {{- else if eq $service.type "NodePort" }}
   {{- $service.externalTrafficPolicy | default "" }}
 {{- end }}
@@ -83,5 +58,5 @@ because it then answers only on the nodes that run a proxy.
 
 {{/* The most connections from one address; nothing if the proxy sees the nodes' addresses instead of the hospitals'. */}}
 {{- define "fedward.connectionLimit" -}}
-{{- if eq (include "fedward.trafficPolicy" .) "Local" }}{{ dig "connectionsPerAddress" 512 .Values.ingressProxy | int | default "" }}{{ end }}
+{{- if eq (include "fedward.trafficPolicy" .) "Local" }}{{ .Values.ingressProxy.connectionsPerAddress | int | default "" }}{{ end }}
 {{- end }}

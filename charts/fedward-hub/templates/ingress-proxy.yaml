@@ -1,4 +1,3 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- $proxy := dict "root" . "component" "ingress-proxy" "name" "fedward-ingress-proxy" "settings" .Values.ingressProxy }}
 {{- $config := tpl (.Files.Get "files/nginx.conf") . }}
 apiVersion: v1
@@ -37,7 +36,7 @@ spec:
               servers=$(awk '$1 == "nameserver" {printf($2 ~ /:/ ? " [%s]" : " %s", $2)}' /etc/resolv.conf)
               sed -e "s/ NAMESERVERS/$servers/" -e "${ipv6:-}" /etc/nginx/nginx.conf >/tmp/nginx.conf
               exec nginx -e stderr -c /tmp/nginx.conf
-          {{- with include "fedward.deprecated.env" .Values.ingressProxy }}
+          {{- with include "fedward.env" .Values.ingressProxy }}
           env: {{- . | indent 12 }}
           {{- end }}
           ports:
@@ -68,8 +67,8 @@ spec:
   {{- with include "fedward.trafficPolicy" . }}
   externalTrafficPolicy: {{ . }}
   {{- end }}
-  {{- with .Values.ingressProxy.service.loadBalancerSourceRanges }}
-  loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
+  {{- if or (eq .Values.ingressProxy.service.type "LoadBalancer") .Values.ingressProxy.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{- include "fedward.sourceRanges" . | nindent 4 }}
   {{- end }}
   selector: {{- include "fedward.serviceSelector" $proxy | nindent 4 }}
   ports:

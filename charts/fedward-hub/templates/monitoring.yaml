@@ -1,10 +1,9 @@
 {{ include "fedward.monitoring" . }}
-{{- $parts := include "fedward.monitoringParts" . | fromYaml }}
-{{- if $parts.monitors.enabled }}
+{{- if .Values.monitoring.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-metadata: {{- include "fedward.metadata" (dict "root" . "component" "monitoring" "name" "fedward-aggregators" "labels" $parts.monitors.labels) | nindent 2 }}
+metadata: {{- include "fedward.metadata" (dict "root" . "component" "monitoring" "name" "fedward-aggregators" "labels" .Values.monitoring.labels) | nindent 2 }}
 spec:
   selector:
     matchExpressions:
@@ -14,7 +13,8 @@ spec:
   # as many series as the largest job has (256 sites with 64 metrics).
   sampleLimit: 30000
   podMetricsEndpoints:
-    - {{- toYaml $parts.scrape | nindent 6 }}
+    - port: metrics
+      interval: 30s
       # With enforcedNamespaceLabel, Prometheus overwrites the label namespace.
       # The API server would add the default action, which Argo CD can then report as a difference for ever.
       relabelings:

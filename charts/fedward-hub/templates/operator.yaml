@@ -1,4 +1,3 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- $operator := dict "root" . "component" "hub-operator" "name" "fedward-hub-operator" "settings" .Values.operator }}
 apiVersion: v1
 kind: ServiceAccount
@@ -40,10 +39,11 @@ spec:
             - --storage-class={{ . }}
             {{- end }}
             - --storage={{ .Values.aggregator.storage }}
-            {{- if eq (include "fedward.fitsStorage" .) "true" }}
+            {{- /* Only false turns a limit off. A null leaves it on. */}}
+            {{- if ne (toString .Values.aggregator.fitStorage) "false" }}
             - --fit-storage
             {{- end }}
-            {{- if eq (include "fedward.verifiesIsolation" .) "true" }}
+            {{- if ne (toString .Values.networkPolicy.verify) "false" }}
             - --verify-isolation
             {{- end }}
             - --site-certificate-life={{ .Values.sites.certificateLife }}
@@ -56,7 +56,7 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.name}}
-            {{- include "fedward.deprecated.env" .Values.operator | indent 12 }}
+            {{- include "fedward.env" .Values.operator | indent 12 }}
           ports:
             - {name: metrics, containerPort: 9090}
           {{- include "fedward.probes" . | nindent 10 }}
@@ -79,10 +79,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "fedward.metadata" (merge (dict "name" "fedward-hub") $operator) | nindent 2 }}
 data:
-  federation: {{ include "fedward.domain" . }}
+  federation: {{ include "fedward.domain" . | quote }}
   address: {{ include "fedward.address" . | quote }}
-  authority: {{ include "fedward.authoritySecret" . }}
+  authority: {{ include "fedward.authoritySecret" . | quote }}
   researchNamespaces: {{ include "fedward.researchNamespaces" . | quote }}
-  verifyIsolation: {{ include "fedward.verifiesIsolation" . | quote }}
-  fitStorage: {{ include "fedward.fitsStorage" . | quote }}
-  externalTrafficPolicy: {{ include "fedward.trafficPolicy" . | quote }}

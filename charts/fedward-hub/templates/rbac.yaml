@@ -1,4 +1,3 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- $operator := dict "root" . "component" "hub-operator" "name" "fedward-hub" }}
 {{- $cluster := merge (dict "cluster" true) $operator }}
 # Rights of the operator in all namespaces.
@@ -39,7 +38,7 @@ metadata: {{- include "fedward.metadata" $operator | nindent 2 }}
 rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [fedward-hub], verbs: [get, update]}
-  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "fedward.authoritySecret" . }}], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "fedward.authoritySecret" . | quote }}], verbs: [get]}
   {{- if not .Values.authority.existingSecret }}
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
   {{- end }}

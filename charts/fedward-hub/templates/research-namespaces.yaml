@@ -35,6 +35,6 @@ metadata:
   annotations: {{- merge (include "fedward.keep" $ | fromYaml) ($.Values.commonAnnotations | default dict) | toYaml | nindent 4 }}
 {{- end }}
 ---
-{{ include "fedward.roleBinding" (merge (dict "namespace" (quote $name)) $rights) }}
+{{ include "fedward.roleBinding" (merge (dict "namespace" $name) $rights) }}
 {{- end }}
 {{- end }}

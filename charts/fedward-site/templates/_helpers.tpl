@@ -28,7 +28,14 @@ as when it was given with --set: the gateway would lose its privacy ledger or it
     {{- end }}
   {{- end }}
 {{- end }}
-{{- $named | default $own }}
+{{- $named | default $own | quote }}
+{{- end }}
+
+{{/* The proxy's address with its port, which is 80 if the address names none. */}}
+{{- define "fedward.proxyURL" -}}
+{{- with .Values.proxy.url }}
+  {{- if regexMatch ":[0-9]+/?$" . }}{{ . }}{{ else }}{{ trimSuffix "/" . }}:80{{ end }}
+{{- end }}
 {{- end }}
 
 {{- define "fedward.proxyEnv" -}}
@@ -36,34 +43,34 @@ as when it was given with --set: the gateway would lose its privacy ledger or it
 # In lower case, because gRPC reads no other.
 - name: https_proxy
   {{- if .Values.proxy.existingSecret }}
-  valueFrom: {secretKeyRef: {name: {{ .Values.proxy.existingSecret }}, key: HTTPS_PROXY}}
+  valueFrom: {secretKeyRef: {name: {{ quote .Values.proxy.existingSecret }}, key: HTTPS_PROXY}}
   {{- else }}
-  value: {{ .Values.proxy.url | quote }}
+  value: {{ include "fedward.proxyURL" . | quote }}
   {{- end }}
 # Kubernetes inserts the address of the API server.
 - name: no_proxy
-  value: {{ print "localhost,127.0.0.1,.svc,$(KUBERNETES_SERVICE_HOST)" (include "fedward.deprecated.noProxy" .) | quote }}
+  {{- $direct := list "localhost" "127.0.0.1" ".svc" "$(KUBERNETES_SERVICE_HOST)" }}
+  {{- with .Values.clusterDomain }}{{ $direct = append $direct (print "." .) }}{{ end }}
+  value: {{ concat $direct (.Values.proxy.noProxy | default list) | join "," | quote }}
 {{- end }}
 {{- end }}
 
 {{/* The hub, or the hospital's proxy in front of it. */}}
 {{- define "fedward.toHub" -}}
-{{- $ports := include "fedward.deprecated.hubPorts" . | fromYamlArray | default (compact (list .Values.networkPolicy.hub.port)) }}
-{{- if not $ports }}
+{{- $port := .Values.networkPolicy.hub.port }}
+{{- if not $port }}
   {{- if .Values.proxy.existingSecret }}
     {{- fail "networkPolicy.hub.port: set the proxy's port, because its address is in a Secret" }}
   {{- end }}
-  {{- $address := .Values.proxy.url | default (include "fedward.hubAddress" .) }}
-  {{- $ports = list (regexFind "[0-9]+$" (trimSuffix "/" $address)) }}
+  {{- $address := include "fedward.proxyURL" . | default (include "fedward.hubAddress" .) }}
+  {{- $port = regexFind "[0-9]+$" (trimSuffix "/" $address) }}
 {{- end -}}
 - to:
     {{- range .Values.networkPolicy.hub.cidrs }}
     - ipBlock: {cidr: {{ . | quote }}}
     {{- end }}
   ports:
-    {{- range $ports }}
-    - {protocol: TCP, port: {{ int . }}}
-    {{- end }}
+    - {protocol: TCP, port: {{ int $port }}}
 # A hub in the same cluster: network policies apply to the pods behind its Service.
 - to:
     - namespaceSelector: {}

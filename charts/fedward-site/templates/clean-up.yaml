@@ -1,4 +1,3 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- /* Only for Helm itself: whoever applies a rendering would start this pod at once. */}}
 {{- if include "fedward.isInstalled" . }}
 {{- /* After the deletion, because the operator would start its trainers again, and a failure must not prevent it. */}}

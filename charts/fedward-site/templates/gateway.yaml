@@ -1,4 +1,3 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- $gateway := dict "root" . "component" "gateway" "name" "fedward-gateway" "settings" .Values.gateway }}
 apiVersion: v1
 kind: ServiceAccount
@@ -30,7 +29,7 @@ spec:
             - --operator-key=/operator/operator.pub
             - --listen=0.0.0.0:8443
             - --metrics=0.0.0.0:9090
-          {{- with print (include "fedward.proxyEnv" .) (include "fedward.deprecated.env" .Values.gateway) }}
+          {{- with print (include "fedward.proxyEnv" .) (include "fedward.env" .Values.gateway) }}
           env: {{- . | nindent 12 }}
           {{- end }}
           ports:
@@ -74,7 +73,7 @@ metadata: {{- include "fedward.metadata" (dict "root" $ "component" "gateway" "n
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .storageClass }}
-  storageClassName: {{ . }}
+  storageClassName: {{ quote . }}
   {{- end }}
   resources: {requests: {storage: {{ .size | quote }}}}
 {{- end }}

@@ -1,4 +1,3 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- if .Values.networkPolicy.enabled }}
 {{- $operator := dict "root" . "component" "site-operator" "name" "fedward-site-operator" }}
 {{- $gateway := dict "root" . "component" "gateway" "name" "fedward-gateway" }}

@@ -1,4 +1,3 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- $operator := dict "root" . "component" "site-operator" "name" "fedward-site-operator" "settings" .Values.operator }}
 {{- /* The operator reads the certificate authority only when it starts. */}}
 {{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" "9090" "fedward.io/checksum" (sha256sum .Values.hub.ca) }}
@@ -35,7 +34,9 @@ spec:
             - --audit-log=fedward-gateway.{{ .Release.Namespace }}.svc:8443
             - --hub={{ include "fedward.hubAddress" . }}
             - --hub-ca=/etc/fedward/hub/ca.crt
-            {{- include "fedward.deprecated.siteArguments" . | nindent 12 }}
+            {{- with .Values.hub.serverName }}
+            - --hub-server-name={{ . }}
+            {{- end }}
             - --invitation=/etc/fedward/invitation/token
             {{- with .Values.gateway.state.storageClass }}
             - --storage-class={{ . }}
@@ -48,7 +49,7 @@ spec:
             - name: POD_NAME
               valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.name}}
             {{- with include "fedward.proxyEnv" . }}{{ . | nindent 12 }}{{ end }}
-            {{- include "fedward.deprecated.env" .Values.operator | indent 12 }}
+            {{- include "fedward.env" .Values.operator | indent 12 }}
           ports:
             - {name: metrics, containerPort: 9090}
           {{- include "fedward.probes" . | nindent 10 }}
@@ -61,7 +62,7 @@ spec:
           configMap: {name: fedward-hub-ca}
         - name: invitation
           secret:
-            secretName: {{ .Values.invitation.existingSecret | default "fedward-invitation" }}
+            secretName: {{ .Values.invitation.existingSecret | default "fedward-invitation" | quote }}
             # Not needed any more once the site has joined.
             optional: true
             defaultMode: 0440

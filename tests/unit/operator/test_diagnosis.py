@@ -84,26 +84,23 @@ def test_text_from_others_cannot_control_a_terminal():
     assert "\x1b" not in str(finding)
 
 
-OPEN = {"type": "LoadBalancer"}
-LIMITED = OPEN | {"loadBalancerSourceRanges": ["192.0.2.0/24"]}
+BALANCED = {"type": "LoadBalancer"}
 ADDRESS = {"ingress": [{"hostname": "balancer.example.org"}]}
 
 
 @pytest.mark.parametrize(
     ("spec", "balancer", "minutes", "expected"),
     [
-        (LIMITED, ADDRESS, 60, []),
-        (OPEN, ADDRESS, 60, [("warning", "ApiServerExposed")]),
-        (OPEN | {"loadBalancerSourceRanges": ["0.0.0.0/0"]}, ADDRESS, 60, []),
-        (LIMITED, {}, 1, [("warning", "LoadBalancerPending")]),
-        (LIMITED, {}, 60, [("error", "LoadBalancerPending")]),
-        (LIMITED | {"externalIPs": ["192.0.2.1"]}, {}, 60, []),
+        (BALANCED, ADDRESS, 60, []),
+        (BALANCED, {}, 1, [("warning", "LoadBalancerPending")]),
+        (BALANCED, {}, 60, [("error", "LoadBalancerPending")]),
+        (BALANCED | {"externalIPs": ["192.0.2.1"]}, {}, 60, []),
         ({"type": "NodePort"}, {}, 60, []),
     ],
 )
-def test_doctor_and_helm_test_name_a_load_balancer_without_an_address_or_a_limit(spec, balancer, minutes, expected):
+def test_doctor_and_helm_test_name_a_load_balancer_without_an_address(spec, balancer, minutes, expected):
     service = resource("Service", labels={"fedward.io/component": "ingress-proxy"}, spec=spec, loadBalancer=balancer)
     service["metadata"]["creationTimestamp"] = f"{datetime.now(UTC) - timedelta(minutes=minutes):%Y-%m-%dT%H:%M:%SZ}"
-    found = diagnose([service, resource("Service", name="of-another-program", spec=OPEN)])
+    found = diagnose([service, resource("Service", name="of-another-program", spec=BALANCED)])
     assert [(each.level, each.reason) for each in found] == expected
     assert list(check_proxy([service], {"data": {"nginx.conf": "limit_conn clients 512;"}})) == found

@@ -1,2 +1,1 @@
-{{- include "fedward.deprecated.translate" . -}}
 {{- include "fedward.check" (dict "root" . "name" "fedward-hub-check" "resources" "federatedjobs") }}

@@ -1,2 +1,0 @@
-{{- include "fedward.deprecated.translate" . -}}
-{{- include "fedward.deprecated.hubObjects" . }}
