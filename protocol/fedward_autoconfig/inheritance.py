@@ -13,7 +13,6 @@ from typing import Any
 from fedward_autoconfig.initial_weights import keeps_all_channels, name_channels
 from fedward_autoconfig.inputs.channels import are_shared, has_some_channels
 from fedward_autoconfig.segmentation.sides import mirrored_axes, prediction_axes
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, as_json, inherit_field, names_brats, outputs
 from fedward_autoconfig.tasks import rules_of
@@ -62,9 +61,6 @@ def inherit(
     given: Mapping[str, Any],
     earlier: EarlierModel | None,
     sites: Iterable[Statistics] = (),
-    *,
-    capabilities: Capabilities = ALL_CAPABILITIES,
-    has_sites_of_0_3: bool = False,
 ) -> Inheritance:
     """Fill the fields that a job of a built-in task leaves out with those of `model.initial`.
 
@@ -74,13 +70,11 @@ def inherit(
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept.
         earlier: the model of `model.initial`; None if nothing is known about it.
         sites: the statistics of the job's dataset, as far as they are known.
-        capabilities: what the job can count on, which decides whether it can keep a threshold.
-        has_sites_of_0_3: an older way to limit `capabilities` to those of a site of version 0.3.
 
     Raises:
         ConfigurationError: the job would misread the outputs of a classifier.
     """
-    draft = Draft(given, "quick", capabilities=capabilities, has_sites_of_0_3=has_sites_of_0_3)
+    draft = Draft(given, "quick")
     task = earlier.plan.model.built_in_task if earlier else None
     if earlier is None or task is None or not _may_have(draft, task):
         return Inheritance(draft.spec)
@@ -98,11 +92,9 @@ def inherit(
     if draft.only_evaluates:
         inherit_field(draft, "training.amp", None if plan.training.amp else False)
         _inherit_checks(draft, earlier)
-    if draft.can_use(Capability.FIT_WINDOWS):
-        inherit_field(draft, "training.fitWindows", plan.training.fit_windows)
-    if draft.can_use(Capability.ROBUST_SCALING):
-        inherit_field(draft, "training.robustScaling", plan.training.robust_scaling)
-    if has_same_axes and draft.can_use(Capability.MIRROR_PREDICTION):
+    inherit_field(draft, "training.fitWindows", plan.training.fit_windows)
+    inherit_field(draft, "training.robustScaling", plan.training.robust_scaling)
+    if has_same_axes:
         inherit_field(draft, "training.mirrorPrediction", plan.training.mirror_prediction)
     if draft.only_evaluates and draft.get("training.mirrorPrediction"):  # a job that trains flips its own axes
         inherit_field(draft, "training.mirror", mirrored_axes(plan))
@@ -112,12 +104,9 @@ def inherit(
 def _inherit_checks(draft: Draft, earlier: EarlierModel) -> None:
     """Copy the settings with which an evaluation compares scans with those that trained the model."""
     training = earlier.plan.training
-    if draft.can_use(Capability.PREDICTION_CHECKS):
-        inherit_field(draft, "training.predictionChecks", training.prediction_checks)
-    if draft.can_use(Capability.COARSE_PROFILE):
-        inherit_field(draft, "training.coarseProfile", training.coarse_profile)
-    if draft.can_use(Capability.IMAGE_SIZE_RANGE):
-        inherit_field(draft, "training.imageSizeRange", training.image_size_range or earlier.image_size_range)
+    inherit_field(draft, "training.predictionChecks", training.prediction_checks)
+    inherit_field(draft, "training.coarseProfile", training.coarse_profile)
+    inherit_field(draft, "training.imageSizeRange", training.image_size_range or earlier.image_size_range)
 
 
 def inherit_targets(draft: Draft, plan: Plan) -> None:
@@ -129,8 +118,7 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
     targets also gets `data.classLevel`.
 
     Raises:
-        ConfigurationError: a job that only evaluates has other targets or classes, or a site is too old for classes
-            in another order.
+        ConfigurationError: a job that only evaluates has other targets or classes.
     """
     earlier = plan.data.targets
     task = task_of_job(plan.model.task, has_targets=True)
@@ -141,16 +129,11 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
     named = draft.get("data.targets") or [{"name": target.name} for target in earlier]
     known = {class_name(target.name): target.classes for target in earlier}
     targets = []
-    is_reordered = False
     for target in named:
         classes = known.get(class_name(target["name"]))
-        if classes and target.get("classes"):
-            own, theirs = _spelt(target["classes"]), _spelt(classes)
-            is_reordered = is_reordered or (own != theirs and sorted(own) == sorted(theirs))
         targets.append(target | {"classes": list(classes)} if classes and not target.get("classes") else target)
     has_other_outputs = outputs(map(Target.model_validate, targets)) != outputs(earlier)
-    is_misread = is_reordered and not draft.can_use(Capability.INITIAL_TARGETS)
-    if is_misread or (draft.only_evaluates and has_other_outputs):
+    if draft.only_evaluates and has_other_outputs:
         raise ConfigurationError(
             f"model.initial predicts {'; '.join(map(show_target, earlier))}, so this job would misread its outputs; "
             "name its targets in this order, and leave out their classes"
@@ -168,7 +151,7 @@ def inherited_fields(choices: Iterable[Choice]) -> tuple[str, ...]:
     return tuple(choice.field for choice in choices if choice.reason.startswith(REASON))
 
 
-def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> list[str]:
+def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
     """Return a warning for each setting in which `plan` differs from the job that trained `model.initial`.
 
     Only settings that affect the model's predictions are compared, such as network, preprocessing and thresholds.
@@ -200,7 +183,7 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
     ]
     if only_evaluates and plan.training.channel_dropout and not earlier.plan.training.channel_dropout:
         warnings.append("model.initial was trained without training.channelDropout, so it needs all of its channels")
-    warnings += rules_of(task).contradictions(plan, earlier, capabilities)
+    warnings += rules_of(task).contradictions(plan, earlier)
     if earlier.plan.model.local and not earlier.has_local_layers:
         local = ", ".join(earlier.plan.model.local)
         warnings.append(f"model.initial lacks the trained values of {local}, which stayed at its sites, so {effect}")
@@ -335,10 +318,6 @@ def _arguments(plan: Plan, other: Plan) -> dict[str, Any]:
 
 def _scaling_by_channel(plan: Plan, renamed: Sequence[str] | None = None) -> dict[str, Normalization]:
     return dict(zip(map(channel_name, renamed or plan.data.modalities), normalization_of(plan), strict=False))
-
-
-def _spelt(names: Iterable[str]) -> list[str]:
-    return [class_name(name) for name in names]
 
 
 def _shown(value: Any) -> str:

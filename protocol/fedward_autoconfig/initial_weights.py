@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from fedward_autoconfig.inputs.channels import RGB
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft, show_names
 from fedward_autoconfig.spec.earlier import EarlierModel, inherit_field, outputs
 from fedward_protocol.advice import Advice
@@ -29,7 +28,7 @@ _NAMING_FIELDS = {
 
 def name_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> None:
     """Set `training.initialChannels` if the job has some of the earlier model's channels, but not in their places."""
-    if earlier.model.network_row.has_fixed_channels or not draft.can_use(Capability.INITIAL_CHANNELS):
+    if earlier.model.network_row.has_fixed_channels:
         return
     known = [channel_name(name) for name in earlier.data.modalities]
     channels = [channel_name(name) for name in draft.get("data.modalities") or ()]
@@ -45,7 +44,7 @@ def name_targets(draft: Draft, earlier: Plan) -> None:
     """Set `training.initialTargets` if the job has other targets or classes than the earlier model."""
     known = earlier.data.targets or ()
     targets = [Target.model_validate(target) for target in draft.get("data.targets") or ()]
-    if outputs(targets) != outputs(known) and draft.can_use(Capability.INITIAL_TARGETS):
+    if outputs(targets) != outputs(known):
         named = [Target(name=target.name, classes=target.classes) for target in known]
         inherit_field(draft, "training.initialTargets", named)
 

@@ -25,6 +25,7 @@ from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft, Eff
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.momentum import complete_algorithm
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Privacy, Training
 from fedward_protocol.tasks import TaskName, task_of_job
 
@@ -45,8 +46,8 @@ def configure(
     task: TaskName | None = None,
     memory_gib: float = 8,
     capabilities: Capabilities = ALL_CAPABILITIES,
-    has_sites_of_0_2: bool = False,
-    has_sites_of_0_3: bool = False,
+    missing_weights: Collection[BuiltInNetwork] = (),
+    allows_profiles: bool = True,
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
     kept: Collection[str] = (),
@@ -64,8 +65,8 @@ def configure(
         task: The job's built-in task; None stands for segmentation, as in a plan.
         memory_gib: Memory for a training step at each site.
         capabilities: What the job can count on; the rules choose no setting that needs more.
-        has_sites_of_0_2: An older way to limit `capabilities` to those of a site of version 0.2.
-        has_sites_of_0_3: An older way to limit `capabilities` to those of a site of version 0.3.
+        missing_weights: The networks whose pretrained weights are not available.
+        allows_profiles: Whether the policies of all sites allow scan profiles.
         has_pretrained: Whether pretrained weights are available for the first model.
         starts_from_resnet: Whether the weights of `model.initial` are known to be those of a ResNetUNet.
         kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
@@ -85,8 +86,8 @@ def configure(
         given,
         effort,
         capabilities=capabilities,
-        has_sites_of_0_2=has_sites_of_0_2,
-        has_sites_of_0_3=has_sites_of_0_3,
+        missing_weights=missing_weights,
+        allows_profiles=allows_profiles,
         has_pretrained=has_pretrained,
         starts_from_resnet=starts_from_resnet,
         kept=kept,

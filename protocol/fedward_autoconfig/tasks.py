@@ -17,7 +17,6 @@ from fedward_autoconfig.segmentation.rules import (
     segmentation_cautions,
     segmentation_conflicts,
 )
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.spec.settings import Settings
@@ -46,7 +45,7 @@ class TaskRules:
     conflicts: Callable[[Settings], Iterable[tuple[str, str]]]
     cautions: Callable[[Plan, Sequence[Statistics]], Iterable[str]] = lambda *_: ()
     inherit: Callable[[Draft, EarlierModel, Sequence[Statistics]], bool] = lambda *_: False
-    contradictions: Callable[[Plan, EarlierModel, Capabilities], Iterable[str]] = lambda *_: ()
+    contradictions: Callable[[Plan, EarlierModel], Iterable[str]] = lambda *_: ()
     choose_labels: Callable[[Draft, CombinedStatistics], object] = lambda *_: None
     initial_cautions: Callable[[Plan, EarlierModel | None], Iterable[str]] = lambda *_: ()
 

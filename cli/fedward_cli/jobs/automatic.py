@@ -17,7 +17,6 @@ from pydantic import ValidationError
 from fedward_autoconfig.inheritance import inherited_fields
 from fedward_autoconfig.programs import configure_program
 from fedward_autoconfig.segmentation.step_memory import step_memory_gib
-from fedward_autoconfig.spec.capabilities import Capability, Obstacle
 from fedward_autoconfig.spec.draft import ConfigurationError
 from fedward_cli.errors import InputError, damaged, visible
 from fedward_cli.folders.run import Folder
@@ -40,7 +39,7 @@ from fedward_cli.records import (
 )
 from fedward_imaging.training.pretrained import UnreachableError, find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
-from fedward_operator.hub.planning import UnresolvableError, capabilities_of, configured, given_fields
+from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_operator.hub.split_choice import choose_fitted_split
 from fedward_operator.hub.withheld_scores import describe_lack
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
@@ -57,9 +56,6 @@ _Choices = TypeVar("_Choices")
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """The fields of a job's spec that are not part of its plan, and so may change between the attempts of a run."""
 _DEFAULT_MEMORY_MIB = 8192
-_NO_PROFILES = Obstacle(
-    Capability.COARSE_PROFILE, "a site's policy does not allow scan profiles", "remove the setting", is_certain=False
-)
 
 
 def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
@@ -111,14 +107,13 @@ def configure_job(
     if initial and not starts_from_fallback and not _sets_in_network(limited, "name"):
         limited = _with_network(limited, initial.name)
     refuses_profiles = any(job.policies[site].spec.privacy.allow_profiles is False for site in found.statistics)
-    obstacles = [_NO_PROFILES] if refuses_profiles else []
     complete = partial(
         configured,
         limited,
         found.before_split(limited.spec.data.test_share),
         starts_from_resnet=starts_from_fallback,
         earlier=job.earlier,
-        obstacles=obstacles,
+        allows_profiles=not refuses_profiles,
         sizes=replace(job, site_data=found).site_sizes(),
         shares_machine=runs_here,
     )
@@ -126,7 +121,7 @@ def configure_job(
         is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)
         complete = partial(complete, has_gpu=is_full)
         if out:
-            explicit, choices, lacks_weights = _with_available_weights(job.job, complete, obstacles, say)
+            explicit, choices, lacks_weights = _with_available_weights(job.job, complete, say)
         else:
             explicit, choices = complete()
             lacks_weights = False
@@ -177,7 +172,7 @@ def _survey_with_or_without_labels(job: JobFile, say: Callable[[str], None]) -> 
 def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     folders = job.data_folders()
     min_cases = {site: job.min_cases[site] for site in folders}
-    fitted, _ = choose_fitted_split(job.job, min_cases, capabilities_of(job.job.spec), job.earlier)
+    fitted, _ = choose_fitted_split(job.job, min_cases, job.earlier)
     found = survey_sites(replace(job, job=fitted), say)
     errors: list[str] = []
     for site, folder in folders.items():
@@ -229,7 +224,6 @@ def _configured_program(job: JobFile, given: dict[str, Any], found: SiteData) ->
 def _with_available_weights(
     given: FederatedJob,
     complete: Callable[..., tuple[FederatedJob, _Choices]],
-    obstacles: Sequence[Obstacle],
     say: Callable[[str], None],
 ) -> tuple[FederatedJob, _Choices, bool]:
     """Complete a job with the best network whose pretrained weights this machine has or can download.
@@ -246,14 +240,14 @@ def _with_available_weights(
             f"warning: training cannot use {network.name}, the network most robust to privacy noise, because "
             f"{missing.detail}"
         )
-        explicit, choices = complete(obstacles=[*obstacles, _lack_of_weights(network)])
+        explicit, choices = complete(missing_weights=[network])
         is_weaker = True
         missing = _missing_weights(given, explicit, say, may_download=may_download)
     if missing:
         network = _network_of(explicit)
         has_fallback = network.weights != FALLBACK_SLICE_NETWORK.weights
         if has_fallback:
-            explicit, choices = complete(obstacles=[*obstacles, _lack_of_weights(network)])
+            explicit, choices = complete(missing_weights=[network])
         cause = missing.detail
         if not has_fallback or _missing_weights(given, explicit, say, may_download=may_download):
             say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {cause}")
@@ -323,11 +317,6 @@ def _with_network(job: FederatedJob, name: str) -> FederatedJob:
 
 def _network_of(job: FederatedJob) -> BuiltInNetwork:
     return (job.spec.model.network or Network()).row
-
-
-def _lack_of_weights(network: BuiltInNetwork) -> Obstacle:
-    remedy = "set FEDWARD_PRETRAINED to a folder that contains them"
-    return Obstacle(network, "its pretrained weights are not available", remedy)
 
 
 def _missing_weights(

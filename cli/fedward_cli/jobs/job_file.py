@@ -22,7 +22,6 @@ from fedward_operator.hub.cautions import cautions, other_method, other_split
 from fedward_operator.hub.defaults import assumed_direction, with_defaults_of
 from fedward_operator.hub.planning import (
     UnresolvableError,
-    capabilities_of,
     given_fields,
     resolve,
     selected_sites,
@@ -161,11 +160,10 @@ class JobFile:
             return of_spec
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()
-        capabilities = capabilities_of(self.job.spec)
         of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
         if self.configuration:
             of_spec += other_method(each.reason for each in self.configuration.choices)
-        return [*of_spec, *cautions(self.given, plan, self.earlier, sites, capabilities), *of_split]
+        return [*of_spec, *cautions(self.given, plan, self.earlier, sites), *of_split]
 
     @property
     def min_cases(self) -> dict[str, int]:

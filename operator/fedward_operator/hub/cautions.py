@@ -13,11 +13,9 @@ from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import contradictions
 from fedward_autoconfig.initial_weights import assumed_channels
 from fedward_autoconfig.inputs.channels import unused_channels
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Choice, show_names
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.tasks import rules_of
-from fedward_autoconfig.training.methods import incomplete_fedbn_warning
 from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
@@ -25,7 +23,6 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
-from fedward_protocol.prediction_checks import sends_profiles
 
 CONDITION = "SettingsChecked"
 
@@ -35,7 +32,6 @@ def cautions(
     plan: Plan,
     earlier: EarlierModel | None,
     sites: Iterable[Statistics] = (),
-    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> list[str]:
     """Return the warnings about a plan.
 
@@ -44,23 +40,13 @@ def cautions(
         plan: the job's resolved plan.
         earlier: the model of `model.initial`; None if there is none, or nothing is known about it.
         sites: the statistics of the sites that share them.
-        capabilities: the sites' capabilities for which the plan was made.
     """
-    warnings = contradictions(plan, earlier, capabilities) if earlier else []
+    warnings = contradictions(plan, earlier) if earlier else []
     task = plan.model.built_in_task
     if task and plan.model.initial:
         warnings += rules_of(task).initial_cautions(plan, earlier)
     warnings += _nobody_held_out(plan, earlier.plan) if earlier else ()
     warnings += _test_left_out(plan, earlier.plan) if earlier else ()
-    if sends_profiles(plan) and capabilities.rules_out(Capability.COARSE_PROFILE):
-        warnings.append(
-            Advice(
-                "a site of version 0.5 can send a scan profile that shows the hub whose scans it has used",
-                "upgrade that site, or remove training.predictionChecks",
-            )
-        )
-    if incomplete_fedbn := incomplete_fedbn_warning(plan.model, capabilities):
-        warnings.append(incomplete_fedbn)
     known = list(sites)
     warnings += _other_numbering(plan, known)
     if "auto" not in given.get("model", {}):
@@ -76,7 +62,7 @@ def cautions(
                 "to train on them, list all channels in data.modalities",
             )
         )
-    if exact_scores := exact_scores_warning(plan, capabilities):
+    if exact_scores := exact_scores_warning(plan):
         warnings.append(exact_scores)
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
         warnings.append(
@@ -168,7 +154,7 @@ def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[str]:
     if drops_test and plan.rounds.count and set(plan.training_sites) & set(earlier.training_sites):
         yield Advice(
             "this job has no test set, so it leaves out the test patients of model.initial; a site trains on them "
-            "only if it lacks that job's cohort or is older than version 0.9",
+            "only if it lacks that job's cohort",
             f"to score them, set data.testFraction: {earlier.data.test_share:g}",
         )
 

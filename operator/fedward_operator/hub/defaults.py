@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.plan import Plan, Training, metric_name
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization
@@ -30,24 +29,12 @@ def assumed_direction(spec: FederatedJobSpec) -> str | None:
 
 def training_of(spec: FederatedJobSpec) -> Training:
     """Return the job's training settings, with the defaults of `coarseProfile` and `normalization` filled in."""
-    # Older sites refuse a plan that has the field, even if it is false.
     training = spec.training.model_copy(update={"coarse_profile": _has_coarse_profile(spec) or None})
     default = default_normalization(spec.data.modalities)
     is_implied = default == implied_normalization(spec.data.modalities)
     if spec.built_in_task is None or training.normalization or is_implied:
         return training
     return training.model_copy(update={"normalization": default})
-
-
-def with_possible_profile(spec: FederatedJobSpec, capabilities: Capabilities) -> FederatedJobSpec:
-    """Return `spec` with an unset `training.coarseProfile` set to false, unless `capabilities` includes that feature.
-
-    The feature is missing if a site, or the job's own image, may run a Fedward version that is too old for it.
-    """
-    is_default = spec.training.prediction_checks and spec.training.coarse_profile is None
-    if not is_default or Capability.COARSE_PROFILE in capabilities:
-        return spec
-    return spec.model_copy(update={"training": spec.training.model_copy(update={"coarse_profile": False})})
 
 
 def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime
 
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
 from fedward_autoconfig.segmentation.healthy_cohorts import drift_warnings, label_counts, lack_of_findings
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator import conditions, naming, reasons
-from fedward_operator.api.common import API_VERSION, Metadata, show_duration
+from fedward_operator.api.common import API_VERSION, Metadata
 from fedward_operator.api.job import (
     LONGEST_CHOICE,
     MOST_CHOICES,
@@ -34,7 +32,6 @@ from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (
     FieldError,
     UnresolvableError,
-    capabilities_of,
     code_of,
     configured,
     given_fields,
@@ -50,7 +47,6 @@ from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
-from fedward_protocol.text import listed
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,14 +84,11 @@ class Planner:
         self._stored.pop(key, None)
 
     async def ensure_plan(
-        self, owner: Owner, spec: FederatedJobSpec, status: FederatedJobStatusDict, now: datetime | None = None
+        self, owner: Owner, spec: FederatedJobSpec, status: FederatedJobStatusDict
     ) -> PlanReference | Problem:
-        """Return the job's plan, and make it if there is none; or why that is not possible.
-
-        Without `now`, an automatic job does not wait for the versions of its external sites.
-        """
+        """Return the job's plan, and make it if there is none; or why that is not possible."""
         if not status.get("planDigest"):
-            return await self._load_or_make(owner, spec, may_wait=now is not None and _may_wait(spec, status, now))
+            return await self._load_or_make(owner, spec)
         known = recorded_plan(status)
         has_ended = conditions.find_outcome(status.get("conditions") or ()) is not None
         cached = own(self._caches.plans, owner, naming.plan(owner.name))
@@ -120,10 +113,10 @@ class Planner:
         found = await self._client.get(kinds.CONFIG_MAP, owner.namespace, naming.plan(owner.name))
         return str(found["data"]["plan.json"])
 
-    async def _load_or_make(self, owner: Owner, spec: FederatedJobSpec, *, may_wait: bool) -> PlanReference | Problem:
+    async def _load_or_make(self, owner: Owner, spec: FederatedJobSpec) -> PlanReference | Problem:
         files = await self._load(owner)
         if files is None:
-            files = await self._make(owner, spec, may_wait=may_wait)
+            files = await self._make(owner, spec)
             if not isinstance(files, Problem):
                 await self._store(owner, spec, files)
         return files if isinstance(files, Problem) else _reference(files)
@@ -173,9 +166,7 @@ class Planner:
                         return str(each["spec"]["plan"])
         return None
 
-    async def _make(
-        self, owner: Owner, spec: FederatedJobSpec, *, may_wait: bool = False
-    ) -> Mapping[str, str] | Problem:
+    async def _make(self, owner: Owner, spec: FederatedJobSpec) -> Mapping[str, str] | Problem:
         """Make a job's plan, and return the files for its ConfigMap, or the problem that prevents the plan."""
         weights = self._initial_weights(owner, spec)
         if isinstance(weights, Problem):
@@ -193,16 +184,14 @@ class Planner:
             if job.spec.model.auto and (missing := shared.missing()):
                 return missing
             offers = {site: each.offer if each else None for site, each in self._heartbeats(sites).items()}
-            absent = [site for site, offer in offers.items() if offer is None and spec.model.auto]
-            if absent and may_wait:
-                return _waiting_for_versions(absent, spec)
             with_gpu = sites_with_gpu(spec, heartbeats, {})
             # Every round would wait for a site that trains on CPUs.
             has_gpu = bool(with_gpu) and with_gpu.issuperset(heartbeats)
-            # A site that may never come must not limit the training of all others to the oldest release's methods.
-            versions = [offer.version if offer else "" for site, offer in offers.items() if site not in absent]
-            capabilities = capabilities_of(spec, versions)
-            ancestors = earlier.plan.lineage if earlier and Capability.ANCESTORS in capabilities else ()
+            versions = [offer.version if offer else "" for offer in offers.values()]
+            if spec.model.auto:
+                # Only an external site can be absent here. It may never come, so it must not limit the others.
+                versions = [offer.version for offer in offers.values() if offer]
+            ancestors = earlier.plan.lineage if earlier else ()
             of_all_sites = shared_data(spec.data.dataset, self._heartbeats(sites))
             statistics = of_all_sites.statistics
             sizes = with_earlier_splits(shared_sizes(statistics, of_all_sites.min_cases), earlier)
@@ -227,11 +216,10 @@ class Planner:
         if rows := outlook.rows():
             files["outlook.json"] = json.dumps(rows)
         doubts = outlook.warnings()
-        doubts += cautions(given, plan, earlier, shared.statistics.values(), capabilities)
+        doubts += cautions(given, plan, earlier, shared.statistics.values())
         doubts += drift_warnings(plan, {site: label_counts(each) for site, each in statistics.items()})
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
-        doubts += _planned_without(absent)
         if doubts:
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
@@ -308,32 +296,6 @@ def _data_warnings(plan: Plan, shared: SharedData) -> dict[str, str]:
     if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
         files["warnings.json"] = json.dumps(records)
     return files
-
-
-def _may_wait(spec: FederatedJobSpec, status: FederatedJobStatusDict, now: datetime) -> bool:
-    """Return whether a job has been without a plan for less than its `rounds.deadline`.
-
-    The wait for a version must end, because an external site counts for no quorum, and a job can run without it.
-    """
-    admitted = conditions.find(status.get("conditions") or (), "Admitted")
-    since = conditions.read_time(admitted["lastTransitionTime"]) if admitted else None
-    return now - (since or now) < spec.rounds.deadline
-
-
-def _waiting_for_versions(absent: list[str], spec: FederatedJobSpec) -> Problem:
-    text = (
-        f"model.auto is waiting up to {show_duration(spec.rounds.deadline)} (rounds.deadline) for each external site "
-        f"to report its version; connect or remove {listed(absent)}"
-    )
-    return Problem(reasons.WAITING_FOR_SITES, text[:2048])
-
-
-def _planned_without(absent: list[str]) -> Iterator[str]:
-    if absent:
-        yield (
-            f"the plan was made before {listed(absent)} had connected; to test the model there, install at least the "
-            "version of the training sites"
-        )
 
 
 def _digest(plan: str) -> str:

@@ -13,16 +13,17 @@ from pydantic import ValidationError
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import Capabilities, Obstacle
+from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, task_rules
-from fedward_operator.hub.defaults import direction_for, training_of, with_possible_profile
+from fedward_operator.hub.defaults import direction_for, training_of
 from fedward_operator.hub.split_choice import choose_fitted_split
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.plan import (
     Ancestor,
     Bundle,
@@ -110,7 +111,8 @@ def configured(
     *,
     has_gpu: bool,
     versions: Iterable[str] = (),
-    obstacles: Iterable[Obstacle] = (),
+    missing_weights: Collection[BuiltInNetwork] = (),
+    allows_profiles: bool = True,
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
     earlier: EarlierModel | None = None,
@@ -125,7 +127,8 @@ def configured(
         statistics: the statistics of the job's dataset, by site.
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
         versions: the Fedward versions of the job's sites, external ones included; "" where none was reported.
-        obstacles: further reasons why a capability is unavailable, besides the versions and the job's image.
+        missing_weights: the networks whose pretrained weights are not available.
+        allows_profiles: whether the policies of all sites allow scan profiles, as far as that is known.
         has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether `model.initial`, of which nothing else is known, has the tensors of a ResNetUNet.
         earlier: the model of `model.initial`, if it is known.
@@ -139,13 +142,12 @@ def configured(
     check_external_sites(job.spec, earlier.training_sites if earlier else ())
     # External sites are test data, which must not shape the model.
     training_statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
-    capabilities = capabilities_of(job.spec, versions).with_obstacles(obstacles)
-    job = job.model_copy(update={"spec": with_possible_profile(job.spec, capabilities)})
+    capabilities = Capabilities.of_sites(versions)
 
     sizes = sizes or {}
     min_cases = {site: size.min_cases for site, size in sizes.items()}
-    job, split_choices = choose_fitted_split(job, min_cases, capabilities, earlier)
-    job, inherited = _inherit_settings(job, earlier, training_statistics, capabilities)
+    job, split_choices = choose_fitted_split(job, min_cases, earlier)
+    job, inherited = _inherit_settings(job, earlier, training_statistics)
     _check_capabilities(job.spec, capabilities)
     auto = job.spec.model.auto
     if auto is None:
@@ -162,6 +164,8 @@ def configured(
             task=task.name if task else None,
             memory_gib=memory_gib,
             capabilities=capabilities,
+            missing_weights=missing_weights,
+            allows_profiles=allows_profiles,
             has_pretrained=has_pretrained,
             starts_from_resnet=starts_from_resnet,
             kept=inherited.kept,
@@ -223,11 +227,6 @@ def check_external_sites(spec: FederatedJobSpec, trained_by: Collection[str]) ->
         raise UnresolvableError(*findings)
 
 
-def capabilities_of(spec: FederatedJobSpec, versions: Iterable[str] = ()) -> Capabilities:
-    """Return the capabilities that sites of these versions have for a job; without versions, those of this release."""
-    return Capabilities.of_sites(versions, has_own_image=spec.image is not None)
-
-
 def given_fields(spec: FederatedJobSpec) -> dict[str, Any]:
     """Return the fields of a job's spec that are explicitly set and not None, as camelCase JSON."""
     return spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
@@ -239,12 +238,12 @@ def has_firm_deadline(given: Mapping[str, Any]) -> bool:
 
 
 def _inherit_settings(
-    job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics], capabilities: Capabilities
+    job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics]
 ) -> tuple[FederatedJob, Inheritance]:
     # Only automatic jobs wait for statistics, and the plan of any other must not depend on whether they have come.
     sites = statistics.values() if job.spec.model.auto else ()
     try:
-        inherited = inherit(given_fields(job.spec), earlier, sites, capabilities=capabilities)
+        inherited = inherit(given_fields(job.spec), earlier, sites)
     except UnfitModelError as error:
         raise UnresolvableError(FieldError(("spec", "model", "initial"), str(error))) from error
     except ConfigurationError as error:

@@ -146,7 +146,7 @@ class HubReconciler:
         self, owner: Owner, spec: FederatedJobSpec, status: FederatedJobStatusDict
     ) -> PlanReference | Problem:
         try:
-            return await self._planner.ensure_plan(owner, spec, status, self._now())
+            return await self._planner.ensure_plan(owner, spec, status)
         except ApiError as error:
             if error.code != 403:
                 raise

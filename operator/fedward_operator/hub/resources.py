@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 
 from fedward_autoconfig.model_size import most_weights
-from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
@@ -192,17 +191,10 @@ def gpus_at(spec: FederatedJobSpec, offer: FederatedSiteStatus) -> int | None:
 
     The result is None for a job without `resources.gpu.upTo`.
     """
-    gpu, script = spec.resources.gpu, spec.model.script
+    gpu = spec.resources.gpu
     if gpu is None or gpu.up_to is None:
         return None
-    fewest = gpu.count
-    if (
-        script is not None
-        and offer.gpus
-        and Capabilities.of_sites([offer.version]).rules_out(Capability.FEWER_PROCESSES)
-    ):
-        fewest = max(fewest, script.processes)  # its trainer cannot start fewer processes, so it rejects the job
-    return max(fewest, min(offer.gpus, gpu.up_to))
+    return max(gpu.count, min(offer.gpus, gpu.up_to))
 
 
 def site_job(

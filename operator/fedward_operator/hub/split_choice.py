@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from fedward_autoconfig import Choice
-from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_protocol.plan.evaluation import training_sites
@@ -14,7 +13,7 @@ _FIELD = "data.fitSplit"
 
 
 def choose_fitted_split(
-    job: FederatedJob, min_cases: Mapping[str, int], capabilities: Capabilities, earlier: EarlierModel | None
+    job: FederatedJob, min_cases: Mapping[str, int], earlier: EarlierModel | None
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Return the job with `data.fitSplit` and the reason for it, or else the unchanged job and no choice.
 
@@ -23,7 +22,6 @@ def choose_fitted_split(
     Args:
         job: The job as the user wrote it.
         min_cases: The `minCases` of each of the job's sites.
-        capabilities: What the job can count on.
         earlier: The model of `model.initial`, if it is known.
     """
     spec = job.spec
@@ -31,7 +29,7 @@ def choose_fitted_split(
         return job, ()
     if spec.data.fit_split is not None:
         return job, ()
-    if spec.data.fold or Capability.FIT_SPLIT not in capabilities:
+    if spec.data.fold:
         return job, ()
     if earlier and _may_share_sites(spec, min_cases, earlier):
         # With another draw, a site that has lost its cohort would score patients who trained the model.

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.initial_weights import name_targets
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError, inherit_field, outputs
 from fedward_autoconfig.spec.settings import Settings
@@ -44,9 +43,8 @@ def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statisti
     _inherit_head(draft, earlier.plan)
     _check_head(draft, earlier.plan)
     name_targets(draft, earlier.plan)
-    if draft.only_evaluates and draft.can_use(Capability.THRESHOLD):
+    if draft.only_evaluates:
         _inherit_thresholds(draft, earlier)
-    if draft.only_evaluates and draft.can_use(Capability.DECISION_WEIGHTS):
         inherit_field(draft, "data.decisionWeights", earlier.plan.data.decision_weights or None)
     return False
 
@@ -90,7 +88,7 @@ def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
             draft.record(f"data.targets[{position}].threshold", threshold, REASON)
 
 
-def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> Iterator[str]:
+def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
     """Yield a warning for each target of an evaluation-only job whose threshold may differ from the earlier model's."""
     if plan.rounds.count or outputs(plan.data.targets or ()) != outputs(earlier.plan.data.targets or ()):
         return
@@ -102,8 +100,6 @@ def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabiliti
         if own is not None and theirs not in (None, own):
             yield f"{subject} is {own:.3g}, but model.initial has {theirs:.3g}"
         elif own is None and theirs is not None:
-            obstacle = capabilities.obstacle_to(Capability.THRESHOLD)
-            statement = f"{subject} is chosen again, although model.initial has {theirs:.3g}"
-            yield f"{statement}, because {obstacle}" if obstacle else Advice(statement, remedy)
+            yield Advice(f"{subject} is chosen again, although model.initial has {theirs:.3g}", remedy)
         elif own is None and len(target.classes or ()) == 2:
             yield Advice(f"{subject} is chosen again, because none is recorded for model.initial", remedy)

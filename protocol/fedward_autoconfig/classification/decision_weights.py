@@ -10,7 +10,6 @@ from collections.abc import Sequence
 
 from fedward_autoconfig.classification.class_shares import class_counts
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.datasets.classes import class_name
 
@@ -24,8 +23,6 @@ def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:
         return  # the probabilities reflect the classes of the job that trained the model
     if draft.has_noise:
         return  # everyone with the model sees the weights, and no noise covers the numbers behind them
-    if not draft.can_use(Capability.DECISION_WEIGHTS):
-        return
     min_cases = max((each.min_cases for each in draft.site_sizes), default=0)
     chosen = {}
     for target in draft.get("data.targets"):

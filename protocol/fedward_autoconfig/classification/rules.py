@@ -22,7 +22,6 @@ from fedward_autoconfig.footprint import halves_features
 from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities, earlier_normalization
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.small_sites import chance_of_validation
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import choose_momentum
@@ -278,7 +277,7 @@ def _choose_levels(draft: Draft, architecture: Architecture, samples: list[int],
     """Let a linear head read the middle blocks too, unless that makes it or a site's features too large."""
     if draft.get("model.initial") is not None:
         return  # the weights decide the size of the head
-    if architecture.depth < MULTI_LEVEL_DEPTH or not draft.can_use(Capability.MULTI_LEVEL):
+    if architecture.depth < MULTI_LEVEL_DEPTH:
         return
     case_bytes = 4 * _case_features(draft, multi_level=True)
     logits = sum(logit_counts(Data.model_validate(draft.get("data"))))
@@ -296,9 +295,6 @@ def _feature_bytes(draft: Draft, cases: int) -> int:
     """Return the memory that a trainer takes for the multi-level features of so many cases."""
     features = _case_features(draft, multi_level=True)
     single_precision = 4 * cases * features
-    if not draft.can_use(Capability.COMPACT_FEATURES):
-        # An older trainer holds them twice.
-        return 2 * single_precision
     if halves_features(cases, features, is_private=draft.get("evaluation.noise") is not None):
         return single_precision // 2
     return single_precision
@@ -375,7 +371,7 @@ def _choose_private_head(draft: Draft, samples: list[int]) -> None:
     # The score cannot improve before the centre is found, so early stopping must wait for longer than that.
     patient_rounds = (draft.get("rounds.patience") or rounds) * (draft.get("evaluation.every") or rounds)
     has_time = rounds >= _MIN_PRIVATE_ROUNDS and patient_rounds > _CENTERING_ROUNDS
-    if has_time and draft.can_use(Capability.CENTERING_ROUNDS):
+    if has_time:
         reason = "shrinking steps find the centre of the features with less noise than a mean, at the same ε"
         draft.choose("training.differentialPrivacy.centeringRounds", _CENTERING_ROUNDS, reason)
 

@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterable
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_names
 from fedward_protocol.datasets.classes import MOST_CLASSES, class_name
 
@@ -26,7 +25,7 @@ def choose_classes(draft: Draft, pool: CombinedStatistics) -> None:
     reasons = []
     for target in targets:
         if target.get("classes") is None:
-            target["classes"] = classes = _ordered(_classes_at_sites(target["name"], draft, pool))
+            target["classes"] = classes = _ordered(_classes_at_sites(target["name"], pool))
             positive = f", of which {classes[1]} is positive" if len(classes) == 2 else ""
             reasons.append(f"{target['name']}: the classes of all sites{positive}")
     if reasons:
@@ -43,18 +42,16 @@ def names_show_positive(first: str, second: str) -> bool:
     return len(scales) == 1 or _positivity(first, second) != _positivity(second, first)
 
 
-def _classes_at_sites(name: str, draft: Draft, pool: CombinedStatistics) -> list[str]:
+def _classes_at_sites(name: str, pool: CombinedStatistics) -> list[str]:
     """Return the classes of the target `name` at all sites, each in the spelling of the largest site that has it."""
     found: dict[str, str] = {}
     for site, statistics in pool.sites.items():
         target = statistics.target(name)
         if target is None:
             shared = show_names(each.name for each in statistics.targets)
-            obstacle = draft.capabilities.obstacle_to(Capability.TARGET_STATISTICS)
-            older = f". Targets may be missing because {obstacle}" if obstacle and obstacle.is_certain else ""
             raise ConfigurationError(
                 f'the statistics of {site} have no target {name} (they have: {shared}); list it under "targets" in '
-                f"dataset.json there, or give its classes in data.targets{older}"
+                "dataset.json there, or give its classes in data.targets"
             )
         for each in target.classes:
             found.setdefault(class_name(each.name), each.name)

@@ -10,7 +10,6 @@ it was fitted to. The mean of a patient's logits keeps that offset.
 from __future__ import annotations
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.classifier import rounds_per_penalty
 from fedward_protocol.datasets.classes import class_name
@@ -28,8 +27,6 @@ def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
     if draft.has_noise:
         return  # everyone with the model sees its threshold, and no noise covers the numbers behind it
     if not _follows_pooled_shares(draft):
-        return
-    if not draft.can_use(Capability.POSITIVE_SHARES):
         return
     if any(site.statistics is None for site in draft.site_sizes):
         return  # a site trains on classes that it has not counted for the hub

@@ -10,7 +10,6 @@ from pydantic import ValidationError
 from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, trains_only_a_linear_head
 from fedward_autoconfig.estimate.phases import Phase, SiteEstimate, estimate_site, job_phases
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.plan import Plan
 from fedward_protocol.tasks import TaskName
@@ -69,7 +68,7 @@ def _estimates(plan: Plan, pool: CombinedStatistics, cpu_sites: Collection[str])
 
 
 def _limit_label_check(draft: Draft, sites: Sequence[SiteEstimate]) -> None:
-    if draft.only_evaluates or not draft.can_use(Capability.LABEL_CHECK_SAMPLE):
+    if draft.only_evaluates:
         return
     phases = job_phases(sites)
     allowed_s = _CHECK_SHARE * phases[Phase.TRAINING]

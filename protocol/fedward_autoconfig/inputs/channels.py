@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_names
 from fedward_protocol.datasets.channels import channel_name, is_ct, may_be_missing
 from fedward_protocol.datasets.statistics import ChannelStatistics, Statistics
@@ -135,7 +134,7 @@ def earlier_normalization(draft: Draft, channel: str) -> tuple[dict[str, Any], s
 def _choose_robust_scaling(draft: Draft) -> None:
     """Turn on `training.robustScaling` if scans are scaled by themselves. An evaluation keeps its model's setting."""
     is_standardised = any(each["method"] != "window" for each in draft.get("training.normalization") or ())
-    if is_standardised and not draft.only_evaluates and draft.can_use(Capability.ROBUST_SCALING):
+    if is_standardised and not draft.only_evaluates:
         draft.choose(
             "training.robustScaling", True, "padding or a few extreme voxels would otherwise flatten a scan's contrast"
         )
@@ -153,19 +152,14 @@ def _choose_dropout(draft: Draft, pool: CombinedStatistics, wanted: Sequence[str
     if not gaps or len(wanted) == 1:
         return
     found = listed(gaps, 8, separator="; ")
-    obstacle = draft.capabilities.obstacle_to(Capability.CHANNEL_DROPOUT)
     if draft.get("training.channelDropout"):
         draft.explain("data.modalities", found)
-    elif obstacle is None:
+    else:
         draft.choose(
             "training.channelDropout",
             _CHANNEL_DROPOUT,
             f"{found}, so the model is trained to cope with any one channel missing",
         )
-    elif are_shared(wanted, pool.sites.values()):
-        draft.explain("data.modalities", f"{found}, and they are left out because {obstacle.cause}")
-    else:
-        raise ConfigurationError(f"{found}, which needs training.channelDropout, but {obstacle}")
 
 
 def _channels_by_site(pool: CombinedStatistics) -> dict[str, dict[str, ChannelStatistics]]:

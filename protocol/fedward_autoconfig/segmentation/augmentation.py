@@ -7,7 +7,6 @@ from fedward_autoconfig.segmentation.geometry import Geometry
 from fedward_autoconfig.segmentation.growth import trains_new_unet
 from fedward_autoconfig.segmentation.resolution import withheld_labels
 from fedward_autoconfig.segmentation.sides import sided_axes
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.workload import mirror_passes
 
@@ -73,7 +72,7 @@ def choose_mirrored_prediction(draft: Draft) -> None:
     if draft.has_slice_network and draft.has_chosen("model.network.name"):
         reason = "averaging the predictions for a scan and its mirror image is a little more accurate"
         draft.choose("model.network.args.mirror_axis", axes[0], reason)
-    elif draft.network.fits_stages and is_new_and_long and draft.can_use(Capability.MIRROR_PREDICTION):
+    elif draft.network.fits_stages and is_new_and_long:
         reason = "the network also learns mirror images, and the mean of two predictions varies less than one"
         draft.choose("training.mirrorPrediction", True, reason)
 
@@ -88,8 +87,7 @@ def prediction_passes(draft: Draft) -> int:
 
 def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     """Choose `training.augmentation` and `training.foregroundFraction`."""
-    # A site that cannot blur may be too old to shift crops as well.
-    is_long = not (draft.is_quick or draft.is_private) and draft.can_use(Capability.BLUR)
+    is_long = not (draft.is_quick or draft.is_private)
     other_scanners = _OTHER_SCANNERS if is_long else {}
     is_new_2d_unet = trains_new_unet(draft) and sum(side > 1 for side in geometry.patch) == 2
     if draft.has_slice_network and not draft.is_private:

@@ -15,7 +15,6 @@ from fedward_autoconfig.segmentation.magnification import (
 )
 from fedward_autoconfig.segmentation.networks import choose_network, fitted_topology, required_patch, topology_for
 from fedward_autoconfig.segmentation.topology import Size
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
 
 _FEATURES_PER_GIB = {2: 127.5e6, 3: 140e6}
@@ -84,7 +83,7 @@ def choose_geometry(draft: Draft, pool: CombinedStatistics, channels: int, outpu
         if math.prod(pool.shape(spacing)) > 1.5 * most_voxels:  # a smaller gain is not worth the blur
             reason = f"coarser than the median {show_size(spacing)}, so that a small patch has enough context"
             spacing = _coarsen(pool, spacing, most_voxels)
-    if needs_one_size(draft, pool) and not resizes_to_patch(draft) and draft.can_use(Capability.PICTURE_SIZE):
+    if needs_one_size(draft, pool) and not resizes_to_patch(draft):
         draft.choose("training.resize", True, RESIZING)
         reason = "the usual size of the sites' images, as far as the compute budget allows"
         size = draft.choose("training.pictureSize", limited_size(pool.shape(spacing)), reason)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.segmentation.regions import Regions, brats_regions, declares_labels, name_regions
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft, show_names
 from fedward_autoconfig.spec.earlier import inherit_field
 from fedward_protocol.advice import Advice
@@ -43,8 +42,7 @@ def keep_common_outputs(draft: Draft, earlier: Plan, sites: Sequence[Statistics]
     has_same_activation = draft.get("training.activation") in (None, earlier.training.activation or "sigmoid")
     if len(regions) == len(earlier.data.region_names) == 1 and has_same_activation:
         return  # a single region cannot be confused, so it keeps its weights under any name
-    if draft.can_use(Capability.INITIAL_OUTPUTS):
-        inherit_field(draft, "training.initialOutputs", earlier.output_names)
+    inherit_field(draft, "training.initialOutputs", earlier.output_names)
 
 
 def only_refines(draft: Draft) -> bool:

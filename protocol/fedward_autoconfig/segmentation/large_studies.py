@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.augmentation import prediction_passes
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.samples import Samples
 from fedward_protocol.advice import Advice
@@ -91,8 +90,6 @@ class LargeStudy:
             )
             every = draft.choose("evaluation.every", max(1, math.ceil(rounds / compared)), reason)
             compared = math.ceil(rounds / every)
-        elif obstacle := draft.capabilities.obstacle_to(Capability.VALIDATION_SAMPLE):
-            draft.explain("rounds.count", f"validation cannot be shortened by sampling cases, because {obstacle.cause}")
         self._samples.choose_label_check((allowed - compared * validated * self._case_work) / self._check_work)
 
     def _fewest_validated(self) -> int:

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedward_autoconfig.segmentation.topology import Size, Topology, plan_kernels, plan_strides
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_size
 from fedward_protocol.networks.row import BuiltInNetwork, Stages
 from fedward_protocol.networks.table import DEFAULT_FITTED_NETWORK, network_names
@@ -141,7 +140,7 @@ def _further_heads(draft: Draft, stages: int) -> int:
     As in nnU-Net, each lower stage of the decoder gets one, except the coarsest. The result is 0 if the job does not
     use deep supervision.
     """
-    if draft.is_quick or not draft.can_use(Capability.DEEP_SUPERVISION):
+    if draft.is_quick:
         return 0
     # The heads would receive noise too, and other weights do not have them.
     if draft.has_noise or draft.get("model.initial") is not None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.datasets.label_values import matching_labels
 
@@ -18,7 +17,7 @@ def choose_postprocessing(draft: Draft, pool: CombinedStatistics) -> None:
     # The votes come from validation patients, whom ε does not cover, and a frozen model could not take them.
     if draft.has_noise or draft.get("model.trainable") is not None:
         return
-    if draft.get("evaluation.noise") is not None or not draft.can_use(Capability.LARGEST_COMPONENT):
+    if draft.get("evaluation.noise") is not None:
         return
     regions = draft.get("data.regions") or {}
     if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:

@@ -12,7 +12,6 @@ from statistics import fmean
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.resolution import state_ceilings
 from fedward_autoconfig.segmentation.slices import choose_fitted_windows, choose_slices
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft, show_names
 from fedward_autoconfig.training.methods import ROBUST_RULES
 from fedward_autoconfig.training.private_sums import choose_secure_sum, noise_of_mean, signal_to_noise
@@ -76,7 +75,7 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
         draft.note_loss("model.network.name", f"any effect of {show_names(unused)}", cause)
     weights = draft.network.required_weights
     draft.choose("model.network.pretrained", weights.name, weights.credit())
-    if draft.can_use(Capability.GUIDED_OUTLINES) and draft.get("model.initial") is None:
+    if draft.get("model.initial") is None:
         draft.choose("model.network.args.guided", True, "edge-aware smoothing sharpens the predicted boundaries")
     draft.keep("training.batchSize")
     with draft.at_effort(effort="quick"):  # the backbone's features are best for crops of that size
@@ -117,7 +116,7 @@ def _choose_validation(draft: Draft, pool: CombinedStatistics) -> None:
     rounds = draft.get("rounds.count") or _ROUNDS
     compares_rounds = (draft.get("evaluation.every") or rounds) < rounds
     is_needed = compares_rounds or draft.get("rounds.patience") or draft.get("model.initial")
-    if is_needed or draft.only_evaluates or not draft.can_use(Capability.NO_VALIDATION):
+    if is_needed or draft.only_evaluates:
         return
     if _is_noisy(draft, draft.training_samples(pool.sites.values())):
         reason = "there is no checkpoint to select, and more training patients reduce the effect of privacy noise"
@@ -130,14 +129,8 @@ def _choose_weights(draft: Draft, samples: list[int]) -> None:
     gains = noise_of_mean(samples, 1) >= _MIN_GAIN * noise_of_mean(samples, _WEIGHT_EXPONENT)
     if is_shared or not (gains and _is_noisy(draft, samples)):
         return
-    needed = Capability.SECURE_WEIGHT_EXPONENT if draft.get("aggregation.secure") else Capability.WEIGHT_EXPONENT
-    if obstacle := draft.capabilities.obstacle_to(needed):
-        draft.note_loss(
-            "aggregation.algorithm", "extra weight for large sites, whose updates are less noisy", obstacle.cause
-        )
-    else:
-        reason = "large sites get extra weight, because their updates are less noisy"
-        draft.choose("aggregation.weightExponent", _WEIGHT_EXPONENT, reason)
+    reason = "large sites get extra weight, because their updates are less noisy"
+    draft.choose("aggregation.weightExponent", _WEIGHT_EXPONENT, reason)
 
 
 def _choose_steps(draft: Draft, samples: list[int]) -> int:

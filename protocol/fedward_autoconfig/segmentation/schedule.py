@@ -21,7 +21,6 @@ from fedward_autoconfig.segmentation.transfers import (
     affordable_rounds,
     choose_encoding,
 )
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.methods import ROBUST_RULES
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE, MOMENTUM_ROUNDS, choose_momentum
@@ -223,7 +222,7 @@ def _has_sparse_vector(draft: Draft) -> bool:
 
 def _choose_logit_scale(draft: Draft, scale: int) -> None:
     # Another factor would change an earlier model's predictions.
-    if draft.get("model.initial") is None and draft.can_use(Capability.LOGIT_SCALE):
+    if draft.get("model.initial") is None:
         reason = "the network then needs fewer steps to learn confident predictions"
         draft.choose("model.network.args.logit_scale", scale, reason)
 
@@ -380,7 +379,7 @@ def _uses_muon(draft: Draft) -> bool:
     if trains_new_unet(draft):
         filters: list[int] = draft.get("model.network.args.filters") or [FULL_FILTERS]
         stages = len(draft.get("model.network.args.strides"))
-        return draft.can_use(Capability.MUON) and max(filters[:stages]) >= MUON_FEWEST_CHANNELS
+        return max(filters[:stages]) >= MUON_FEWEST_CHANNELS
     return _has_sparse_vector(draft) or (_pretrained_tuning(draft) is not None and not draft.has_noise)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.datasets.image_sizes import range_around
 
@@ -11,7 +10,7 @@ from fedward_protocol.datasets.image_sizes import range_around
 def choose_size_range(draft: Draft, pool: CombinedStatistics) -> None:
     """Choose `training.imageSizeRange` for a job that trains on 2D images without a spacing."""
     in_pixels = [site for site in pool.sites.values() if site.is_in_pixels]
-    if not in_pixels or draft.only_evaluates or not draft.can_use(Capability.IMAGE_SIZE_RANGE):
+    if not in_pixels or draft.only_evaluates:
         return
     limits: list[tuple[int, ...]] = []
     for site in pool.sites.values() if draft.get("training.resize") else in_pixels:

@@ -25,8 +25,7 @@ from fedward_autoconfig.segmentation.magnification import (
 from fedward_autoconfig.segmentation.networks import foreign_settings
 from fedward_autoconfig.segmentation.resolution import Grid, ceilings, trained_labels
 from fedward_autoconfig.segmentation.topology import Size
-from fedward_autoconfig.spec.capabilities import Capability
-from fedward_autoconfig.spec.draft import NOISY_FILTERS, ConfigurationError, Draft, show_size
+from fedward_autoconfig.spec.draft import MISSING_WEIGHTS, NOISY_FILTERS, ConfigurationError, Draft, show_size
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, FALLBACK_SLICE_NETWORK, network_named
@@ -147,7 +146,7 @@ def slice_network(draft: Draft, pool: CombinedStatistics) -> BuiltInNetwork:
     """Return the 2D U-Net for a job that names none."""
     # The default has no linear head, and was not measured from random weights.
     needs_fallback = trains_only_a_head(draft, pool) or draft.starts_from_resnet or not draft.has_pretrained
-    if needs_fallback or not draft.can_use(DEFAULT_SLICE_NETWORK):
+    if needs_fallback or draft.lacks_weights_of(DEFAULT_SLICE_NETWORK):
         return FALLBACK_SLICE_NETWORK
     if foreign_settings(draft, DEFAULT_SLICE_NETWORK) and not foreign_settings(draft, FALLBACK_SLICE_NETWORK):
         return FALLBACK_SLICE_NETWORK
@@ -195,19 +194,15 @@ def choose_slices(draft: Draft, pool: CombinedStatistics, outputs: int, memory_g
 
 def _choose_grid(draft: Draft, pool: CombinedStatistics, plane: Sequence[int]) -> Size:
     """Choose resizing or a spacing, and return the size that a usual scan then has."""
-    resizes = needs_one_size(draft, pool)
-    obstacle = draft.capabilities.obstacle_to(Capability.PICTURE_SIZE)
-    if resizes and _patch_holds_a_picture(draft, pool):
+    if needs_one_size(draft, pool):
+        holds_a_picture = _patch_holds_a_picture(draft, pool)
         draft.choose("training.resize", True, RESIZING)
-    elif resizes and not obstacle:
-        draft.choose("training.resize", True, RESIZING)
-        _choose_picture_size(draft, pool)
+        if not holds_a_picture:
+            _choose_picture_size(draft, pool)
     if draft.get("training.resize") and pool.dimensions == 2:
         return tuple(draft.get("training.pictureSize") or ()) or _resized_shape(draft, pool)
     shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
     explain_kept_scale(draft, pool)
-    if resizes and obstacle:
-        draft.note_loss("training.spacing", "resizing to one size", obstacle.cause)
     return shape
 
 
@@ -217,7 +212,7 @@ def choose_fitted_windows(draft: Draft, pool: CombinedStatistics) -> None:
     It applies to 2D networks on volumes, and to any network on CT. A job that only evaluates takes the setting from its
     initial model instead.
     """
-    if pool.dimensions != 3 or draft.only_evaluates or not draft.can_use(Capability.FIT_WINDOWS):
+    if pool.dimensions != 3 or draft.only_evaluates:
         return
     if draft.has_slice_network:
         draft.choose("training.fitWindows", True, "inference skips blank margins, and computes most pixels only once")
@@ -261,8 +256,8 @@ def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None) 
         reason = (
             "a 3D patch within the compute budget would have too little context, so a 2D network segments each slice"
         )
-    if obstacle := draft.capabilities.obstacle_to(DEFAULT_SLICE_NETWORK):
-        reason += f"; {DEFAULT_SLICE_NETWORK.name} is not an option, because {obstacle.cause}"
+    if draft.lacks_weights_of(DEFAULT_SLICE_NETWORK):
+        reason += f"; {DEFAULT_SLICE_NETWORK.name} is not an option, because {MISSING_WEIGHTS}"
     network = network_named(draft.choose("model.network.name", slice_network(draft, pool).name, reason))
     if across is not None:
         draft.choose(

@@ -11,7 +11,6 @@ from collections.abc import Iterator, Sequence
 from statistics import median_high
 from typing import Any
 
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.advice import Advice
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, network_names
@@ -32,18 +31,17 @@ With this value, the noise that each weight collects over a whole job is about 0
 """
 _MAX_STEP_LENGTH = 0.05
 """The most that the server's learning rate × clip may be, however little noise is left in the mean of many sites."""
-_NEEDED = (Capability.LOGIT_SCALE, Capability.UPDATE_RMS, Capability.SERVER_SCHEDULE)
 
 
 def suits_sparse_vector(draft: Draft) -> bool:
     """Return whether a job can use the training settings that are tuned for the sparse-vector filter `svt`.
 
     It must be a quick job from pretrained weights or from a tuned network in `model.initial`, with `svt` as its only
-    filter and without DP-SGD. Its aggregation must be FedAvgM or unset, and its sites must support the settings.
+    filter and without DP-SGD. Its aggregation must be FedAvgM or unset.
     """
     is_open = draft.get("aggregation.algorithm") in (None, "FedAvgM")
     has_weights = draft.has_pretrained if draft.get("model.initial") is None else continues_tuned_network(draft)
-    is_available = has_weights and draft.can_use(DEFAULT_SLICE_NETWORK) and all(map(draft.can_use, _NEEDED))
+    is_available = has_weights and not draft.lacks_weights_of(DEFAULT_SLICE_NETWORK)
     is_alone = draft.filters == {"svt"} and len(draft.get("privacy.filters")) == 1 and not draft.is_private
     return is_alone and draft.is_quick and is_open and is_available
 
@@ -120,10 +118,7 @@ def untuned_warning(plan: Plan) -> Iterator[str]:
     elif len(filters) > 1 or plan.training.differential_privacy:
         remedy = "make svt the only filter of a job without differential privacy"
     else:
-        remedy = (
-            f"they need quick effort, a pretrained {tuned}, no aggregation but FedAvgM, no custom image, and version "
-            "0.6 at all sites"
-        )
+        remedy = f"they need quick effort, a pretrained {tuned}, and no aggregation but FedAvgM"
     yield Advice("the job lacks the settings for the filter svt, so the model will probably learn little", remedy)
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability, Feature, with_older_sites
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.fields import check_field, keys_of, read_field
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
@@ -21,6 +21,8 @@ from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
 NOISY_FILTERS = frozenset({"gaussianNoise", "svt"})
+MISSING_WEIGHTS = "its pretrained weights are not available"
+"""Why a job cannot have a network whose weights it lacks."""
 
 
 class ConfigurationError(ValueError):
@@ -60,8 +62,8 @@ class Draft:
         effort: Effort,
         *,
         capabilities: Capabilities = ALL_CAPABILITIES,
-        has_sites_of_0_2: bool = False,
-        has_sites_of_0_3: bool = False,
+        missing_weights: Iterable[BuiltInNetwork] = (),
+        allows_profiles: bool = True,
         has_pretrained: bool = True,
         starts_from_resnet: bool = False,
         kept: Iterable[str] = (),
@@ -72,25 +74,21 @@ class Draft:
         self.site_sizes = tuple(site_sizes)
         self.kept = {check_field(field) for field in kept}
         self.starts_from_resnet = starts_from_resnet
-        self.capabilities = with_older_sites(capabilities, of_0_2=has_sites_of_0_2, of_0_3=has_sites_of_0_3)
+        self.capabilities = capabilities
+        self._missing_weights = tuple(missing_weights)
+        self.allows_profiles = allows_profiles
         self.has_pretrained = has_pretrained
         self.spec: dict[str, Any] = _as_json(given)
         self.effort = effort
         self.choices: list[Choice] = []
 
-    def can_use(self, capability: Feature) -> bool:
-        """Return whether the job may use a feature that older releases of Fedward lack."""
+    def can_use(self, capability: Capability) -> bool:
+        """Return whether the job may use a feature that the last release lacks."""
         return capability in self.capabilities
 
-    @property
-    def has_sites_of_0_2(self) -> bool:
-        """Whether the job is limited to the features of version 0.2. `can_use` checks a single feature."""
-        return not self.can_use(Capability.TARGET_STATISTICS)
-
-    @property
-    def has_sites_of_0_3(self) -> bool:
-        """Whether the job is limited to the features of version 0.3 or older. `can_use` checks a single feature."""
-        return not self.can_use(Capability.SCORE_NOISE)
+    def lacks_weights_of(self, network: BuiltInNetwork) -> bool:
+        """Return whether the pretrained weights of a network are known to be unavailable."""
+        return network in self._missing_weights
 
     @property
     def is_quick(self) -> bool:

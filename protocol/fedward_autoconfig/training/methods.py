@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import re
 
-from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
-from fedward_protocol.advice import Advice
-from fedward_protocol.plan import Model
 from fedward_protocol.plan.model import BATCH_NORMS
 
 RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
@@ -41,19 +38,3 @@ def complete_batch_norms(draft: Draft) -> None:
     if missing and BATCH_NORMS in local:
         reason = "the batch normalisation of this network's shortcuts has other names"
         draft.overwrite("model.local", [*local, *missing], reason)
-
-
-def incomplete_fedbn_warning(model: Model, capabilities: Capabilities) -> Advice | None:
-    """Return a warning if a site's release keeps only those layers of FedBN that the patterns match.
-
-    The job is not refused, because the user's patterns may match all layers, which only the first model shows.
-    """
-    if BATCH_NORMS not in model.local or not capabilities.rules_out(Capability.COMPLETE_FEDBN):
-        return None
-    if model.is_built_in and set(model.network_row.other_batch_norms) <= set(model.local):
-        return None
-    return Advice(
-        "a site of version 0.11 or older sends the batch normalisation that no pattern in model.local matches, such "
-        "as a ResNet's bn1 and downsample.1, so it does not train with FedBN",
-        "upgrade that site, or give patterns that match every such layer",
-    )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
 from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, PROFILES
@@ -12,12 +11,12 @@ def choose_prediction_checks(draft: Draft) -> None:
     """Turn on `training.predictionChecks`, which stores statistics of the sites' scans in the model.
 
     It stays off if the job uses noise or privacy filters, does not train the whole model, or aggregates by another rule
-    than a mean. It also stays off if a site may be too old.
+    than a mean. It also stays off if a site's policy does not allow scan profiles.
     """
     has_noise = draft.has_noise or draft.get("evaluation.noise") is not None
     trainable = draft.get("model.trainable")
     is_fixed = draft.only_evaluates or (trainable is not None and not set(PROFILES) <= set(trainable))
-    if has_noise or is_fixed or not draft.can_use(Capability.COARSE_PROFILE):  # a site of 0.5 would send a covariance
+    if has_noise or is_fixed or not draft.allows_profiles:
         return
     if draft.filters or draft.get("aggregation.algorithm") in RULES_WITHOUT_A_MEAN:
         field = "privacy.filters" if draft.filters else "aggregation.algorithm"

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.datasets.validation_sample import USUAL_FRACTIONS, sample_size
 from fedward_protocol.plan.evaluation import FEWEST_CHECKED_CASES
@@ -15,8 +14,7 @@ def choose_early_validation(draft: Draft) -> None:
     """Let a long training validate its first model, because the next validation may be hours away."""
     if draft.is_quick or not _compares_exact_scores(draft):
         return
-    if draft.can_use(Capability.EARLY_VALIDATION):
-        draft.choose("evaluation.early", True, "an early validation shows whether the model is learning")
+    draft.choose("evaluation.early", True, "an early validation shows whether the model is learning")
 
 
 def _compares_exact_scores(draft: Draft) -> bool:
@@ -37,7 +35,7 @@ class Samples:
     @property
     def can_validate(self) -> bool:
         """Whether the job may compare its models on a sample. A private job validates only once anyway."""
-        return _compares_exact_scores(self.draft) and self.draft.can_use(Capability.VALIDATION_SAMPLE)
+        return _compares_exact_scores(self.draft)
 
     def validated(self, fraction: float) -> float:
         """Estimate the number of cases that one validation scores with this `evaluation.sampleFraction`."""
@@ -97,7 +95,7 @@ class Samples:
             return
         if self.checked(fewest) >= self.pool.cases:
             return  # even the smallest limit would leave out no case
-        if draft.only_evaluates or not draft.can_use(Capability.LABEL_CHECK_SAMPLE):
+        if draft.only_evaluates:
             return
 
         cases_per_site = fewest

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 
-from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Data, DifferentialPrivacy, Plan, ScoreNoise, Training, metric_name
@@ -38,35 +37,27 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
         draft.choose("evaluation.every", max(1, draft.get("rounds.count")), reason)
 
 
-def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
-    """Return a warning if a differentially private job will send its scores without noise, or else None.
-
-    The warning is given if the job's metric cannot take noise, or a site may be too old to add it.
-    """
+def exact_scores_warning(plan: Plan) -> str | None:
+    """Return a warning if a differentially private job has a metric that cannot take noise, or else None."""
     task = plan.model.built_in_task
     if task is None or plan.training.differential_privacy is None or plan.evaluation.noise:
         return None
-    obstacle = capabilities.obstacle_to(Capability.SCORE_NOISE)
-    causes = [] if obstacle is None else [str(obstacle)]
     metric = plan.evaluation.metric or task.default_metric
-    remedy = ""
-    if not can_have_noise(task, metric, tuple(plan.data.regions or ())):
-        causes.append(f"no noise can be added to {metric}")
-        remedy = f"set evaluation.metric to {task.default_metric}"
-    if not causes:
+    if can_have_noise(task, metric, tuple(plan.data.regions or ())):
         return None
-    statement = (
-        f"the scores leave the sites without noise, so the job's ε does not cover them, because {', and '.join(causes)}"
+    return Advice(
+        "the scores leave the sites without noise, so the job's ε does not cover them, because no noise can be added "
+        f"to {metric}",
+        f"set evaluation.metric to {task.default_metric}",
     )
-    return Advice(statement, remedy)
 
 
 def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:
-    """Return whether all gateways can add noise to scores, and the job has a trained model and a suitable metric."""
+    """Return whether the job has a trained model, and a metric that can take noise."""
     metric = metric_name(draft.get("evaluation.metric") or task.default_metric)
     regions = tuple(Data.model_validate(draft.get("data")).regions or ())
     is_trained = bool(draft.get("rounds.count") or draft.get("model.initial"))
-    return is_trained and can_have_noise(task, metric, regions) and draft.can_use(Capability.SCORE_NOISE)
+    return is_trained and can_have_noise(task, metric, regions)
 
 
 def _least_mu(draft: Draft, task: BuiltInTask, patients: int) -> float:

@@ -95,7 +95,6 @@ class BuiltInNetwork:
     Attributes:
         name: The value of `model.network.name`.
         module: The module with the network's class. A bundle gets a copy of it and of its imports from Fedward.
-        since: The first release that has the network; None if all releases with its task have it.
         weights: The pretrained weights that fit the network.
         packages: The packages that the module needs besides PyTorch and MONAI.
         most_weights: An upper bound on the number of weights, if only the first and last layers vary.
@@ -120,7 +119,6 @@ class BuiltInNetwork:
     name: str
     task: BuiltInTask = SEGMENTATION
     module: str = _MONAI
-    since: tuple[int, int] | None = None
     weights: PretrainedWeights | None = None
     packages: tuple[str, ...] = ()
     most_weights: int | None = None

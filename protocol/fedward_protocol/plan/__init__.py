@@ -3,7 +3,7 @@
 To add a field of a job:
 
 1. Put it into its section here if an aggregator, gateway or trainer reads it, or else into `fedward_operator.api.job`.
-2. Give it a default and `exclude_if`, because older sites reject a plan with unknown fields.
+2. Give it a default and `exclude_if`, because sites of the last release reject a plan with unknown fields.
 3. Add a `Capability` that names the field and its first release, so that the hub can explain why a site cannot have it.
 4. If only some tasks use it, mark it with `AppliesTo`. Refusals, the model card and the reference follow from that.
 5. Give it a row in `effects.py`, which says whether it changes the split, the disclosure or the prediction.

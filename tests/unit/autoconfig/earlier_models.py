@@ -1,12 +1,15 @@
 """Build earlier models, and plan the jobs that inherit from them."""
 
+from dataclasses import replace
+
 from tests.unit.autoconfig.factories import job_spec, named, site
 
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import cautions
-from fedward_operator.hub.planning import capabilities_of, configured, resolve
+from fedward_operator.hub.planning import configured, resolve
 from fedward_protocol.datasets.statistics import LabelStatistics
+from fedward_protocol.plan import Plan
 
 SCORES = {"count": 0}
 TARGETS = {"targets": [{"name": "diagnosis"}]}
@@ -25,8 +28,15 @@ def planned(statistics, earlier=None, model=None, versions=(), **given):
     written = FederatedJob.model_validate(document)
     job, _ = configured(written, named([statistics]), has_gpu=False, versions=versions, earlier=earlier)
     plan = resolve(job, {"north": {}}, None, "example.org", "e" * 64 if "initial" in model else None)
-    return plan, cautions(spec, plan, earlier, capabilities=capabilities_of(written.spec, versions))
+    return plan, cautions(spec, plan, earlier)
 
 
 def trained(statistics, thresholds=None, **given):
     return EarlierModel(planned(statistics, **given)[0], thresholds)
+
+
+def without(earlier, section, field):
+    """Return an earlier model whose plan lacks a field, as the plans of earlier releases do."""
+    content = earlier.plan.model_dump(mode="json", by_alias=True)
+    del content[section][field]
+    return replace(earlier, plan=Plan.model_validate(content))

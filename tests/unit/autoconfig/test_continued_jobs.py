@@ -84,12 +84,11 @@ def test_a_continued_job_gets_the_settings_for_svt_but_keeps_its_network(before,
         (site(), {}, "DynUNet"),
         (PICTURES, {"privacy": {"filters": [{"name": "svt"}, {"name": "normClip", "maxNorm": 1}]}}, "only filter"),
         (PICTURES, {"aggregation": {"algorithm": "FedAvg"}}, "FedAvgM"),
-        (PICTURES, {"versions": ["0.5.0"]}, "0.6"),
         (PICTURES, {"rounds": {"count": 0}}, None),
     ],
 )
 def test_a_continued_job_that_trains_without_the_settings_for_svt_gets_a_warning(data, given, cause):
-    earlier = trained(data, versions=given.get("versions", ()))
+    earlier = trained(data)
     plan, warnings = planned(data, earlier, **{"privacy": SVT} | given)
     assert plan.training.update_rms is None
     assert [cause in each for each in warnings if "svt" in each] == [True] * bool(cause)

@@ -6,7 +6,6 @@ from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, 
 from fedward_autoconfig import ConfigurationError, configure
 from fedward_autoconfig.inheritance import inherit
 from fedward_autoconfig.segmentation.rules import segmentation_cautions
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_protocol.datasets.statistics import LabelStatistics
 
@@ -15,9 +14,8 @@ LACKING = site(channels=("t1n", "t2f"), cases=80)
 PARTLY = site(channels=("t1n", "t2f", "t1c"), incomplete_channels=("t2f",))
 
 
-def reasons(*sites, versions=(), **given):
-    capabilities = Capabilities.of_sites(versions)
-    made = configure(named(sites), job_spec(sites, **given), effort="quick", capabilities=capabilities)
+def reasons(*sites, **given):
+    made = configure(named(sites), job_spec(sites, **given), effort="quick")
     return {each.field: each.reason for each in made.choices}
 
 
@@ -48,19 +46,11 @@ def test_a_window_comes_from_the_sites_that_have_the_channel():
         ((COMPLETE, site(channels=("t1n", "t1post"))), {"data": {"modalities": ["t1n", "t1c"]}}),
         ((site(channels=("image", "image_1", "image_2")), site(channels=("image", "image_1"))), {}),
         ((COMPLETE, LACKING), {"training": {"channelDropout": 0}}),
-        ((COMPLETE, LACKING), {"versions": ["0.4.0"]}),
     ],
 )
 def test_a_channel_that_may_be_misnamed_or_cannot_be_spared_is_refused(sites, given):
     with pytest.raises(ConfigurationError, match="has no"):
         reasons(*sites, **given)
-
-
-def test_with_an_older_site_the_plan_says_that_incomplete_cases_are_left_out():
-    found = reasons(COMPLETE, PARTLY, versions=["0.4.0"])
-
-    assert "training.channelDropout" not in found
-    assert "left out" in found["data.modalities"]
 
 
 def continued(earlier, *sites, **given):

@@ -2,7 +2,7 @@
 
 import pytest
 from tests.unit.autoconfig.classification.factories import hospital
-from tests.unit.autoconfig.earlier_models import PICTURES, SCORES, TARGETS, VOLUMES, planned, trained
+from tests.unit.autoconfig.earlier_models import PICTURES, SCORES, TARGETS, VOLUMES, planned, trained, without
 from tests.unit.autoconfig.factories import channel, plan_for, site
 
 from fedward_autoconfig.spec.earlier import EarlierModel
@@ -58,12 +58,6 @@ def test_a_picture_size_replaces_the_spacing_of_a_model():
     plan, _ = planned(PICTURES, trained(PICTURES, training={"resize": False}), training={"pictureSize": [300, 200]})
 
     assert (plan.training.resized_shape, plan.training.spacing) == ((300, 200), None)
-
-
-@pytest.mark.parametrize("training", [{"pictureSize": [300, 200]}, {"optimizer": {"name": "Muon"}}])
-def test_the_hub_refuses_what_a_site_of_0_3_does_not_know(training):
-    with pytest.raises(UnresolvableError, match="upgrade older sites"):
-        planned(PICTURES, versions=["0.3.0"], training=training)
 
 
 def test_what_a_model_did_without_is_not_added():
@@ -152,10 +146,12 @@ def test_mirroring_is_not_carried_to_labels_that_it_would_swap(labels, training,
     assert not any("mirror" in each for each in warnings)
 
 
-@pytest.mark.parametrize(("version", "mirrors"), [("0.8.0", None), ("0.9.0", True)])
-def test_a_dynunet_keeps_its_mirrored_prediction_or_the_lack_of_it(version, mirrors):
+@pytest.mark.parametrize("mirrors", [None, True])
+def test_a_dynunet_keeps_its_mirrored_prediction_or_the_lack_of_it(mirrors):
     full = {"auto": {"effort": "full"}}
-    earlier = trained(VOLUMES, model=full, versions=[version], training={"mirror": [1]})
+    earlier = trained(VOLUMES, model=full, training={"mirror": [1]})
+    if not mirrors:
+        earlier = without(earlier, "training", "mirrorPrediction")
 
     continued, _ = planned(VOLUMES, earlier, full)
     scored, warnings = planned(VOLUMES, earlier, rounds=SCORES)
@@ -163,9 +159,8 @@ def test_a_dynunet_keeps_its_mirrored_prediction_or_the_lack_of_it(version, mirr
     assert {plan.training.mirror_prediction for plan in (earlier.plan, continued, scored)} == {mirrors}
     assert scored.training.mirror == ((1,) if mirrors else ())
     assert "training.mirror" not in " ".join(warnings)
-    for change in ({"versions": ["0.8.0"]}, {"training": {"mirror": [0]}}):
-        _, warnings = planned(VOLUMES, earlier, rounds=SCORES, **change)
-        assert ("training.mirror" in " ".join(warnings)) == bool(mirrors)
+    _, warnings = planned(VOLUMES, earlier, rounds=SCORES, training={"mirror": [0]})
+    assert ("training.mirror" in " ".join(warnings)) == bool(mirrors)
 
 
 def test_a_network_for_pictures_can_be_trained_on_slices():
@@ -185,14 +180,11 @@ def test_weights_of_unknown_preparation_or_without_their_local_layers_get_a_warn
 
 
 @pytest.mark.parametrize("model", [None, EXPLICIT])
-def test_a_site_of_0_3_may_score_a_model_with_deep_supervision_but_not_train_it(model):
-    earlier = EarlierModel(plan_for(VOLUMES), None)
+@pytest.mark.parametrize("count", [0, 20])
+def test_a_model_keeps_its_deep_supervision(model, count):
+    plan, _ = planned(VOLUMES, EarlierModel(plan_for(VOLUMES), None), model, rounds={"count": count})
 
-    for versions, count in ((["0.4.0", "0.3.0"], 0), (["0.4.0", ""], 20)):
-        plan, _ = planned(VOLUMES, earlier, model, versions, rounds={"count": count})
-        assert plan.model.network.args["deep_supervision"]
-    with pytest.raises(UnresolvableError, match="upgrade older sites"):
-        planned(VOLUMES, earlier, model, ["0.4.0", "0.3.0"], rounds={"count": 20})
+    assert plan.model.network.args["deep_supervision"]
 
 
 def test_the_hub_refuses_an_external_site_that_trained_the_earlier_model():
@@ -200,15 +192,15 @@ def test_the_hub_refuses_an_external_site_that_trained_the_earlier_model():
         planned(VOLUMES, trained(VOLUMES), rounds=SCORES, evaluation={"externalSites": ["north"]})
 
 
-@pytest.mark.parametrize(("version", "fits"), [("0.4.0", None), ("0.5.0", True)])
-def test_a_model_is_scored_with_its_own_windows(version, fits):
-    earlier = trained(SLICES, versions=[version])
+@pytest.mark.parametrize("fits", [None, True])
+def test_a_model_is_scored_with_its_own_windows(fits):
+    earlier = trained(SLICES)
+    if not fits:
+        earlier = without(earlier, "training", "fitWindows")
 
     plan, _ = planned(SLICES, earlier, rounds=SCORES)
-    _, at_an_old_site = planned(SLICES, earlier, versions=["0.4.0"], rounds=SCORES)
 
     assert plan.training.fit_windows is earlier.plan.training.fit_windows is fits
-    assert ("training.fitWindows" in " ".join(at_an_old_site)) == bool(fits)
 
 
 def test_a_job_that_drops_the_test_says_what_becomes_of_its_patients():
@@ -218,10 +210,12 @@ def test_a_job_that_drops_the_test_says_what_becomes_of_its_patients():
     assert planned(VOLUMES, earlier, data={"testFraction": 0.2})[1] == []
 
 
-@pytest.mark.parametrize(("version", "is_robust"), [("0.8.0", None), ("0.9.0", True)])
-def test_a_model_is_scored_with_its_own_scaling(version, is_robust):
-    earlier = trained(SLICES, versions=[version], training={"normalization": [{"method": "zscore"}]})
+@pytest.mark.parametrize("is_robust", [None, True])
+def test_a_model_is_scored_with_its_own_scaling(is_robust):
+    earlier = trained(SLICES, training={"normalization": [{"method": "zscore"}]})
+    if not is_robust:
+        earlier = without(earlier, "training", "robustScaling")
 
-    plan, _ = planned(SLICES, earlier, versions=["0.9.0"], rounds=SCORES)
+    plan, _ = planned(SLICES, earlier, rounds=SCORES)
 
     assert plan.training.robust_scaling is earlier.plan.training.robust_scaling is is_robust

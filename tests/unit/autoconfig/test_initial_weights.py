@@ -12,7 +12,7 @@ from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_imaging.classification import exact_fit
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import cautions
-from fedward_operator.hub.planning import UnresolvableError, configured, given_fields, resolve
+from fedward_operator.hub.planning import configured, given_fields, resolve
 from fedward_protocol.classifier import logit_counts
 from fedward_protocol.linear_head import BIAS, WEIGHT
 from fedward_protocol.plan import Model, Script
@@ -22,7 +22,7 @@ ORGANS = site(labels=("liver", "kidney"), channels=("t1n", "t2w"))
 DIGEST = "0" * 64
 
 
-def continued(earlier, *sites, versions=(), names=None, **given):
+def continued(earlier, *sites, names=None, **given):
     """Return the plan and the warnings of an automatic job that starts from weights. `earlier` is their plan."""
     statistics = dict(zip(names, sites, strict=True)) if names else named(sites)
     spec = job_spec(sites, **given) | {"sites": {"names": list(statistics)}}
@@ -32,7 +32,7 @@ def continued(earlier, *sites, versions=(), names=None, **given):
     document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
     asked = FederatedJob.model_validate(document)
     model = earlier and EarlierModel(earlier)
-    job, _ = configured(asked, statistics, has_gpu=False, versions=versions, earlier=model)
+    job, _ = configured(asked, statistics, has_gpu=False, earlier=model)
     labels = {name: {} for name in statistics}
     plan = resolve(job, labels, None, "example.org", DIGEST, earlier.lineage if earlier else ())
     return plan, "\n".join(cautions(given_fields(asked.spec), plan, model, sites))
@@ -72,16 +72,15 @@ def test_weights_from_elsewhere_get_a_warning_with_the_assumed_orders_until_they
     assert "assumed" not in continued(None, ORGANS, **names)[1]
 
 
-@pytest.mark.parametrize(("versions", "channels"), [((), ("ct",)), (("0.11.0",), None)])
-def test_a_channel_keeps_its_weights_and_its_window_beside_a_new_one(versions, channels):
+def test_a_channel_keeps_its_weights_and_its_window_beside_a_new_one():
     earlier = plan_for(site(channels=(channel("ct", hounsfield=True, lower=-100, upper=200),)))
     later = site(channels=(channel("pet"), channel("ct", hounsfield=True, lower=-900, upper=900)))
 
-    plan, warnings = continued(earlier, later, versions=versions, data={"modalities": ["pet", "ct"]})
+    plan, warnings = continued(earlier, later, data={"modalities": ["pet", "ct"]})
 
-    assert plan.training.initial_channels == channels
+    assert plan.training.initial_channels == ("ct",)
     assert plan.training.normalization[1] == earlier.training.normalization[0]
-    assert ("must first adapt" in warnings) == (channels is None)
+    assert "must first adapt" not in warnings
 
 
 def test_a_job_that_an_earlier_release_began_is_resumed_without_the_names():
@@ -148,14 +147,6 @@ def test_classes_keep_their_odds_if_others_are_added_dropped_or_reordered(tmp_pa
     one, other, *_ = sorted(set(before) & set(after))
     assert new[one] / new[other] == pytest.approx(old[one] / old[other], rel=1e-4)
     assert max(new, key=new.get) in before
-
-
-def test_classes_in_another_order_are_refused_if_a_site_is_too_old_to_name_them():
-    hospital = classifiers.hospital()
-    earlier = classifiers.plan_for(hospital, data=targets("benign", "malignant"))
-
-    with pytest.raises(UnresolvableError, match="would misread"):
-        continued(earlier, hospital, versions=["0.11.0"], data=targets("malignant", "benign"))
 
 
 def test_a_class_that_is_mapped_to_a_new_name_is_trained_under_that_name():

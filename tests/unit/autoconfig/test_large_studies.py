@@ -2,11 +2,9 @@
 
 import pytest
 from tests.unit.autoconfig.classification import factories as classification
-from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+from tests.unit.autoconfig.factories import job_spec, plan_for, site
 from tests.unit.autoconfig.study_sizes import BRAINS, steps
 
-from fedward_autoconfig import configure
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_protocol.datasets.validation_sample import sample_size
@@ -62,13 +60,6 @@ def test_the_full_effort_checks_all_labels_if_that_is_quick():
     assert plan_for(*bodies()).evaluation.label_check_cases is None
 
 
-def test_an_older_site_gets_a_plan_that_it_can_read():
-    older = Capabilities.of_sites(["0.7.0", "0.8.0"])
-    chosen = configure(named(BRAINS), job_spec(BRAINS), effort="quick", capabilities=older)
-    assert set(chosen.spec["evaluation"]) == {"every"}
-    assert any("cannot be shortened by sampling" in each.reason for each in chosen.choices)
-
-
 def test_noisy_scores_are_never_those_of_a_sample():
     noise = {"noise": {"epsilon": 1}}
     assert plan_for(*BRAINS, effort="quick", evaluation=noise).evaluation.sample_fraction is None
@@ -94,7 +85,5 @@ def test_a_long_training_validates_its_first_model_in_place_of_the_untrained_one
     assert plan.validations == len(validated)
 
 
-def test_no_early_validation_is_asked_of_an_older_site_or_spends_a_privacy_budget():
-    older = configure(named(BRAINS), job_spec(BRAINS), effort="full", capabilities=Capabilities.of_sites(["0.9.0"]))
-    assert "early" not in older.spec["evaluation"]
+def test_no_early_validation_spends_a_privacy_budget():
     assert plan_for(*BRAINS, evaluation={"noise": {"epsilon": 1}}).evaluation.early is None

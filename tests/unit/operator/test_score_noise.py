@@ -27,11 +27,9 @@ def test_a_fixed_noise_gives_the_scores_no_more_than_the_epsilon_of_training():
     assert 0 <= job_epsilon(plan) - noisy_scores(plan).epsilon < 0.01
 
 
-@pytest.mark.parametrize(
-    ("given", "options"), [({"evaluation": {"metric": "hd95"}}, {}), ({}, {"has_sites_of_0_3": True})]
-)
-def test_an_automatic_job_that_cannot_have_noise_still_runs(given, options):
-    spec = configure(named([site()]), job_spec([site()], training=PRIVATE, **given), effort="full", **options).spec
+def test_an_automatic_job_that_cannot_have_noise_still_runs():
+    given = job_spec([site()], training=PRIVATE, evaluation={"metric": "hd95"})
+    spec = configure(named([site()]), given, effort="full").spec
     assert "noise" not in spec["evaluation"]
 
 

@@ -9,7 +9,6 @@ from typing import get_args
 import pytest
 from tests.releases import ROOT
 
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_cli.folders.bundle_sources import copied_sources
 from fedward_protocol import pretrained
 from fedward_protocol.networks import table
@@ -27,13 +26,6 @@ OWN_MODULES = {
 }
 """Besides the module in the network's row."""
 RELEASED = {
-    "fedward_autoconfig.spec.capabilities": {
-        "'ResNetUNet'",
-        "'MobileNetUNet'",
-        "'a pretrained MobileNetUNet'",
-        "'DINOv2Probe'",
-        "'MobileNetV3'",
-    },
     "fedward_cli.jobs.automatic": {"initial is FALLBACK_SLICE_NETWORK"},  # for the argument `starts_from_resnet`
     "fedward_imaging.classification.layers": {"MobileNetBackbone"},  # for the argument `mobilenet_channels`
 }
@@ -157,13 +149,3 @@ def test_a_networks_modules_fit_beside_the_others_of_its_bundle(name):
 def test_no_module_replaces_another_of_its_name_in_a_bundle():
     with pytest.raises(ValueError, match=r"would both be layers\.py"):
         copied_sources(["fedward_imaging.training.layers", "fedward_imaging.classification.layers"])
-
-
-@pytest.mark.parametrize("name", [name for name, row in NETWORKS.items() if row.since and row.since > (0, 4)])
-def test_the_hub_refuses_a_network_that_is_newer_than_a_site(name):
-    spec = {"model": {"network": {"name": name}}}
-    older = Capabilities.of_sites(["0.4.0"])
-    first = Capabilities.of_sites(["{}.{}.0".format(*NETWORKS[name].since)])
-
-    assert [field for field, _ in older.conflicts(spec)] == ["model.network.name"]
-    assert not list(first.conflicts(spec))

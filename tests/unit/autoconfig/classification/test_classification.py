@@ -1,15 +1,10 @@
 """The rules of the classification task, and the jobs that the hub refuses."""
 
-import subprocess
-import sys
-
 import pytest
-from tests import releases
 from tests.unit.autoconfig.classification.factories import MOBILENET, hospital, plan_for
 from tests.unit.autoconfig.factories import named, site
 from tests.unit.operator.site.conftest import policy
 
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_cli.errors import InputError
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.request import Request
@@ -166,12 +161,6 @@ def test_a_mobilenet_is_refused_for_what_it_cannot_do(shape, given, cause):
         plan_for(hospital(shape=shape), **({"model": MOBILENET} | given))
 
 
-def test_a_site_of_0_6_gets_no_mobilenet():
-    assert [field for field, _ in Capabilities.of_sites(["0.6.0"]).conflicts({"model": MOBILENET})] == [
-        "model.network.name"
-    ]
-
-
 def test_shared_noise_needs_one_setting_and_lets_the_head_move_farther():
     sites = [hospital() for _ in range(4)]
 
@@ -286,28 +275,6 @@ def test_filters_that_destroy_a_linear_head_get_a_warning(tmp_path, rule, is_war
     assert any("solver's memory" in each for each in found.warnings) == is_warned
     assert any("training.differentialPrivacy" in each for each in learning_warnings(job, head, None)) == is_warned
     assert list(learning_warnings(job, tuned, None)) == []
-
-
-def test_a_site_of_0_2_asks_for_an_upgrade():
-    script = """
-import sys, pydantic
-from fedward_protocol.plan import Plan, explain_unreadable
-try:
-    Plan.parse(sys.stdin.buffer.read())
-except pydantic.ValidationError as error:
-    print(explain_unreadable(error))
-"""
-    environment = releases.environment(releases.VERSIONS["0.2.0"])
-
-    done = subprocess.run(
-        [sys.executable, "-c", script],
-        input=plan_for(hospital()).canonical(),
-        env=environment,
-        capture_output=True,
-        check=True,
-    )
-
-    assert b"needs a newer release of Fedward; upgrade this installation" in done.stdout
 
 
 @pytest.mark.parametrize(("rounds", "is_frozen"), [(1, False), (2, False), (3, True)])

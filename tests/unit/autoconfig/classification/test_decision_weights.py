@@ -2,13 +2,11 @@
 
 import pytest
 from tests.unit.autoconfig.classification.factories import PICTURE, plan_for
-from tests.unit.autoconfig.earlier_models import SCORES, TARGETS, planned, trained
+from tests.unit.autoconfig.earlier_models import SCORES, TARGETS, planned, trained, without
 from tests.unit.autoconfig.factories import site
 
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_protocol.classifier import weights_by_target
-
-OLDER = ["0.10.0"]
 
 
 def with_cases(total=None, **counts):
@@ -58,9 +56,8 @@ def test_a_site_whose_counts_add_up_hides_no_rare_cases():
         (with_cases(a=810, b=10), {}),
         (with_cases(a=50, b=45, c=55), {}),
         (SKEWED, {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}),
-        (SKEWED, {"versions": OLDER}),
     ],
-    ids=["two classes", "no rare class", "private", "older site"],
+    ids=["two classes", "no rare class", "private"],
 )
 def test_other_jobs_get_no_weights(statistics, given):
     assert b"decisionWeights" not in planned(statistics, data=TARGETS, **given)[0].canonical()
@@ -70,9 +67,11 @@ def test_an_empty_setting_keeps_the_most_probable_class():
     assert weights_by_target(plan_for(SKEWED, data={"decisionWeights": {}}).data) == {}
 
 
-@pytest.mark.parametrize(("versions", "expected"), [((), WEIGHTS), (OLDER, {})])
-def test_an_evaluation_decides_like_its_model_whatever_the_sites_classes(versions, expected):
-    earlier = trained(SKEWED, {}, data=TARGETS, versions=versions)
+@pytest.mark.parametrize("expected", [WEIGHTS, {}])
+def test_an_evaluation_decides_like_its_model_whatever_the_sites_classes(expected):
+    earlier = trained(SKEWED, {}, data=TARGETS)
+    if not expected:
+        earlier = without(earlier, "data", "decisionWeights")
 
     plan, warnings = planned(with_cases(a=10, b=10, c=500), earlier, rounds=SCORES)
 

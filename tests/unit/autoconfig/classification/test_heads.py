@@ -11,7 +11,6 @@ from fedward_protocol.classifier import head_inputs
 
 PRIVATE = {"differentialPrivacy": {"targetEpsilon": 8}}
 LAST_BLOCK, FOUR_BLOCKS = 2 * 384, 4 * 3 * 384
-OLDER = ["0.10.0"]
 
 
 def with_arguments(**args):
@@ -28,13 +27,10 @@ def with_arguments(**args):
         (hospital(cases=550_000), {}, FOUR_BLOCKS),
         (hospital(cases=700_000), {}, LAST_BLOCK),
         (hospital(cases=700_000), {"model": {"auto": {"memory": "32Gi"}}}, FOUR_BLOCKS),
-        (hospital(cases=100_000), {"versions": ["0.11.0"]}, FOUR_BLOCKS),
-        (hospital(cases=200_000), {"versions": ["0.11.0"]}, LAST_BLOCK),
         (hospital(), {"training": PRIVATE}, LAST_BLOCK),
         (hospital(), {"model": {"auto": {"effort": "full"}}}, LAST_BLOCK),
         (hospital(), {"model": with_arguments(depth=6)}, LAST_BLOCK),
         (hospital(), {"model": with_arguments(multi_level=False)}, LAST_BLOCK),
-        (hospital(), {"versions": OLDER}, LAST_BLOCK),
     ],
 )
 def test_a_head_without_noise_reads_the_middle_blocks_unless_it_would_be_too_large(site, given, features):
@@ -53,9 +49,9 @@ def test_the_penalties_of_very_few_cases_stay_within_their_limit():
 
 
 @pytest.mark.parametrize("rounds", [{}, SCORES])
-@pytest.mark.parametrize(("versions", "features"), [(OLDER, LAST_BLOCK), ((), FOUR_BLOCKS)])
-def test_a_job_keeps_the_features_of_its_initial_model(versions, features, rounds):
-    earlier = trained(hospital(), {"malignant": 0.5}, data=TARGETS, versions=versions)
+@pytest.mark.parametrize(("model", "features"), [(with_arguments(multi_level=False), LAST_BLOCK), (None, FOUR_BLOCKS)])
+def test_a_job_keeps_the_features_of_its_initial_model(model, features, rounds):
+    earlier = trained(hospital(), {"malignant": 0.5}, data=TARGETS, model=model)
 
     assert head_inputs(planned(hospital(), earlier, rounds=rounds)[0]) == features
 
@@ -67,20 +63,12 @@ def test_the_estimated_traffic_includes_the_solvers_memory():
     assert site_traffic(plan_for(site), site).up == pytest.approx(sent, rel=0.01)
 
 
-@pytest.mark.parametrize(
-    ("given", "rounds"), [({}, 12), ({"rounds": {"count": 20}}, None), ({"versions": OLDER}, None)]
-)
-def test_a_private_head_takes_centering_steps_if_it_has_the_rounds_and_sites_for_them(given, rounds):
+@pytest.mark.parametrize(("given", "rounds"), [({}, 12), ({"rounds": {"count": 20}}, None)])
+def test_a_private_head_takes_centering_steps_if_it_has_the_rounds_for_them(given, rounds):
     plan, _ = planned(hospital(), data=TARGETS, training=PRIVATE, **given)
 
     assert plan.training.differential_privacy.centering_rounds == rounds
     assert (b"centeringRounds" in plan.canonical()) == bool(rounds)
-
-
-def test_an_older_site_can_evaluate_a_private_head():
-    earlier = trained(hospital(), {"malignant": 0.5}, data=TARGETS, training=PRIVATE)
-
-    assert b"centeringRounds" not in planned(hospital(), earlier, rounds=SCORES, versions=OLDER)[0].canonical()
 
 
 @pytest.mark.parametrize(

@@ -46,12 +46,11 @@ def test_the_threshold_is_the_share_if_that_is_known(sites, threshold):
     [
         {"training": {"differentialPrivacy": {"targetEpsilon": 8}}},
         {"privacy": {"filters": [{"name": "gaussianNoise", "maxNorm": 1, "multiplier": 1}]}},
-        {"versions": ["0.11.0"]},
         {"model": MOBILENET},
         {"has_gpu": True},
         {"data": {"positiveShares": {}}},
     ],
-    ids=["private", "noisy filter", "older site", "whole network", "last blocks", "turned off"],
+    ids=["private", "noisy filter", "whole network", "last blocks", "turned off"],
 )
 def test_in_other_jobs_the_validation_patients_choose(given):
     assert given_thresholds(plan_for(LARGE, **given).data) == {}
@@ -89,11 +88,10 @@ def test_the_jobs_own_threshold_takes_precedence():
     assert given_thresholds(plan_for(LARGE, data=data).data) == {"malignant": 0.7}
 
 
-@pytest.mark.parametrize("versions", [(), ["0.11.0"]])
-def test_an_evaluation_keeps_its_models_threshold_whatever_the_sites_shares(versions):
+def test_an_evaluation_keeps_its_models_threshold_whatever_the_sites_shares():
     earlier = trained(LARGE, {"malignant": 0.2}, data=TARGETS)
 
-    plan, warnings = planned(with_cases(benign=10, malignant=90), earlier, rounds=SCORES, versions=versions)
+    plan, warnings = planned(with_cases(benign=10, malignant=90), earlier, rounds=SCORES)
 
     assert given_thresholds(plan.data) == {"malignant": 0.2}
     assert not any("threshold" in each or "positiveShares" in each for each in warnings)
@@ -133,13 +131,6 @@ def test_a_local_run_does_not_take_a_healthy_sites_test_cases_for_withheld_ones(
     found = SiteData(statistics={"north": LARGE, "south": with_cases(benign=1000)})
 
     assert given_thresholds(plan_for(*found.before_split(0.2).values()).data) == {"malignant": 0.1}
-
-
-def test_a_site_that_would_count_scans_cannot_train_or_test_a_classifier_of_patients():
-    with pytest.raises(UnresolvableError, match="classLevel"):
-        plan_for(LARGE, data=OF_PATIENTS, versions=["0.11.0"])
-    with pytest.raises(UnresolvableError, match="classLevel"):
-        planned(LARGE, trained(LARGE, {}, data=OF_PATIENTS), rounds=SCORES, versions=["0.11.0"])
 
 
 def test_an_evaluation_counts_patients_if_its_model_does():

@@ -9,6 +9,7 @@ from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
 from fedward_autoconfig import configure
 from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_operator.hub.planning import UnresolvableError
+from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.plan import Exclude
 
 CT = site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"])
@@ -25,7 +26,10 @@ def spec_for(data, **options):
 def test_pictures_and_few_thick_slices_start_from_pretrained_weights(data):
     network = plan_for(data, data).model.network
     assert (network.name, network.pretrained) == ("MobileNetUNet", "timm/mobilenetv3_large_100.ra_in1k")
-    assert spec_for(data, has_sites_of_0_3=True)["model"]["network"]["pretrained"] == "timm/resnet18.a1_in1k"
+    assert (
+        spec_for(data, missing_weights=[DEFAULT_SLICE_NETWORK])["model"]["network"]["pretrained"]
+        == "timm/resnet18.a1_in1k"
+    )
     assert spec_for(data, has_pretrained=False)["model"]["network"]["name"] == "DynUNet"
     assert plan_for(data, data, **PRIVATE).model.network.name == "DynUNet"
 
@@ -190,10 +194,6 @@ def test_a_2d_dynunet_keeps_its_blur_in_fine_tuning_and_under_a_noisy_filter(giv
     assert (changes.probability, changes.translation, changes.blur) == (0.36, None, 1)
 
 
-def test_a_site_without_muon_keeps_adamw():
-    assert spec_for(CT, has_sites_of_0_3=True)["training"]["optimizer"]["name"] == "AdamW"
-
-
 @pytest.mark.torch
 @pytest.mark.parametrize(("filters", "expected"), [([2, 3, 7], "AdamW"), ([2, 3, 8], "Muon")])
 def test_the_trainer_accepts_the_optimiser_of_a_very_narrow_unet(filters, expected):
@@ -204,12 +204,6 @@ def test_the_trainer_accepts_the_optimiser_of_a_very_narrow_unet(filters, expect
     network = build_network(plan)
     optimizer = build_optimizer(network, [{"params": list(network.parameters())}], plan.training, 1e-3)
     assert type(optimizer).__name__ == expected
-
-
-def test_a_site_of_0_3_gets_neither_deep_supervision_nor_blur():
-    spec = spec_for(CT, has_sites_of_0_3=True)
-    assert "deep_supervision" not in spec["model"]["network"]["args"]
-    assert "blur" not in spec["training"]["augmentation"]
 
 
 @pytest.mark.parametrize(

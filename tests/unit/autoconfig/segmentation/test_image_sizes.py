@@ -1,10 +1,8 @@
 """Whether 2D images without a spacing are resized, and which sizes a plan records as usual."""
 
 import pytest
-from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+from tests.unit.autoconfig.factories import plan_for, site
 
-from fedward_autoconfig import configure
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_protocol.datasets.statistics import LabelStatistics
 
 TUBE = LabelStatistics(name="tube", value=1, cases=40, thickness=5, kept_dice=(0.95, 0.8, 0.4, 0.1))
@@ -85,11 +83,3 @@ def test_the_grid_of_a_private_job_does_not_depend_on_the_masks():
 )
 def test_the_plan_records_the_usual_sizes_of_images_without_a_spacing(sites, expected):
     assert plan_for(*sites, effort="quick").training.image_size_range == expected
-
-
-def test_a_site_of_0_10_gets_resized_images_without_the_range():
-    sites = [images(None)]
-    older = Capabilities.of_sites(["0.10.0"])
-    training = configure(named(sites), job_spec(sites), effort="quick", capabilities=older).spec["training"]
-    assert "pictureSize" in training
-    assert "imageSizeRange" not in training

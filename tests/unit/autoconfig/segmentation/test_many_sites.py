@@ -2,12 +2,11 @@
 
 import numpy as np
 import pytest
-from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
+from tests.unit.autoconfig.factories import job_spec, plan_for, site
 from tests.unit.autoconfig.segmentation.factories import lesion
 
-from fedward_autoconfig import ConfigurationError, configure
+from fedward_autoconfig import ConfigurationError
 from fedward_autoconfig.segmentation.rules import segmentation_cautions
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_node.trainer.alone import plan_without_federation
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.hub.planning import given_fields
@@ -31,16 +30,6 @@ def quick(sizes, *filters, **given):
 def test_the_rate_grows_with_the_root_of_the_effective_number_of_sites(sizes, rate, effort):
     plan = plan_for(*(site((256, 256), cases=size) for size in sizes), effort=effort)
     assert (plan.model.network.args["logit_scale"], plan.training.optimizer.lr) == (4, rate)
-
-
-@pytest.mark.parametrize(("filters", "network"), [([], "MobileNetUNet"), ([{"name": "svt"}], "DynUNet")])
-def test_a_site_of_0_5_gets_no_setting_that_it_lacks(filters, network):
-    sites = hospitals(THIRTEEN)
-    given = job_spec(sites, privacy={"filters": filters})
-    spec = configure(named(sites), given, effort="quick", capabilities=Capabilities.of_sites(["0.5.0"])).spec
-    assert spec["model"]["network"]["name"] == network
-    assert list(Capabilities.of_sites(["0.5.0"]).conflicts(spec)) == []
-    assert spec["privacy"]["filters"] == filters
 
 
 @pytest.mark.parametrize("keep", [0.1, 0.4, 1])

@@ -6,10 +6,10 @@ from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
 from tests.unit.autoconfig.segmentation.factories import PICTURES, THICK, quick
 
 from fedward_autoconfig import configure
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
+from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.privacy.loss import training_loss
 from fedward_protocol.privacy.shared_noise import noise_parts
 from fedward_protocol.privacy.utility import learning_warning, noise_to_signal
@@ -31,13 +31,13 @@ def test_pictures_and_slices_get_the_same_probe_at_any_effort(data, given):
 @pytest.mark.parametrize(
     ("given", "options", "network"),
     [
-        ({}, {"capabilities": Capabilities.of_sites(["0.5.0"])}, "ResNetUNet"),
+        ({}, {"missing_weights": [DEFAULT_PROBE]}, "ResNetUNet"),
         ({}, {"has_pretrained": False}, "DynUNet"),
         ({"training": PRIVATE | {"localSteps": 32}}, {}, "ResNetUNet"),
         ({"training": {"differentialPrivacy": {"noiseMultiplier": 1}}}, {}, "ResNetUNet"),
     ],
 )
-def test_older_sites_missing_weights_and_settings_of_dp_sgd_get_no_probe(given, options, network):
+def test_missing_weights_and_settings_of_dp_sgd_get_no_probe(given, options, network):
     spec = job_spec([PICTURES], **({"training": PRIVATE} | given))
     assert configure(named([PICTURES]), spec, effort="quick", **options).spec["model"]["network"]["name"] == network
 
@@ -79,13 +79,6 @@ def test_only_the_user_gives_a_private_model_its_largest_component_and_later_job
     assert planned(THICK, voted, training=PRIVATE)[0].training.largest_component is None
 
 
-@pytest.mark.parametrize("given", [{"training": PRIVATE}, {"evaluation": {"noise": {"epsilon": 3}}}])
-def test_a_site_of_0_10_gets_no_largest_component_with_noise(given):
-    training = given.get("training", {}) | {"largestComponent": ["liver"]}
-    with pytest.raises(UnresolvableError, match=r"0\.11 is needed"):
-        planned(THICK, versions=["0.10.0"], **given | {"training": training})
-
-
 def test_with_much_noise_all_patients_train_and_large_sites_count_for_more():
     plan = quick(*UNEQUAL, training=PRIVATE)
     assert (plan.data.validation_fraction, plan.aggregation.weight_exponent) == (0, 1.5)
@@ -116,15 +109,6 @@ def test_a_probe_gets_a_warning_once_its_noise_exceeds_its_signal(patients, is_w
     # Its 1,158 trained weights have noise of the length √1158 / 1.666, which is as long as 20 patients' gradients.
     plan = quick(site((256, 256), cases=patients, labels=("lesion",)), training=PRIVATE)
     assert (learning_warning(plan, 2 * 1159, [patients]) is not None) == is_warned
-
-
-def test_sites_of_0_6_get_a_probe_without_the_settings_that_they_would_refuse():
-    older = Capabilities.of_sites(["0.7.0", "0.6.0"])
-    spec = configure(named(UNEQUAL), job_spec(UNEQUAL, training=PRIVATE), effort="quick", capabilities=older).spec
-    assert spec["model"]["network"] == {"name": "DINOv2Probe", "pretrained": "facebook/dinov2-small"}
-    assert ("validationFraction" in spec["data"], "weightExponent" in spec["aggregation"]) == (False, False)
-    newer = {"data": {"validationFraction": 0}, "aggregation": {"weightExponent": 1}}
-    assert dict(older.conflicts(newer)).keys() == {"data.validationFraction", "aggregation.weightExponent"}
 
 
 @pytest.mark.parametrize("data", [{}, {"testFraction": 0.2}, {"validationFraction": 0.2}])

@@ -96,12 +96,6 @@ def test_a_picture_size_that_cannot_apply_is_refused(data, given):
         quick(data, training={"pictureSize": [256, 256], **given})
 
 
-def test_a_site_of_0_3_gets_no_picture_size():
-    sites = SMALL_RETINA, LARGE_RETINA
-    made = configure(named(sites), job_spec(sites), effort="quick", has_sites_of_0_3=True)
-    assert "pictureSize" not in made.spec["training"]
-
-
 def test_a_given_picture_size_resizes_and_is_named_in_the_warning():
     plan = quick(SMALL_RETINA, training={"pictureSize": [125, 125]})
     assert "0.80 for vessel; set a larger training.pictureSize" in ceiling_warning(plan, [SMALL_RETINA])

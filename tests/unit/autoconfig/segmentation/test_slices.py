@@ -1,18 +1,11 @@
 """When a pretrained 2D network and post-processing are chosen, and that a site of version 0.2 gets neither."""
 
-import subprocess
-import sys
-
 import numpy as np
 import pytest
-from tests import releases
 from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
 from tests.unit.autoconfig.segmentation.factories import PICTURES, THICK, lesion, quick
 
 from fedward_autoconfig import ConfigurationError, configure
-from fedward_operator.api.job import FederatedJob
-from fedward_operator.hub.planning import configured, resolve
-from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 
 RADIOGRAPHS = site((600, 400), (0.5, 0.5), labels=[lesion()])
 
@@ -191,52 +184,6 @@ def test_a_region_of_two_labels_keeps_its_pieces():
 def test_a_run_of_the_usual_size_evaluates_at_least_five_trained_models(data):
     plan = quick(data, data)
     assert plan.rounds.count // plan.evaluation.every >= 5
-
-
-def hubs_plan(versions, **given):
-    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
-    spec = job_spec([THICK, THICK], **given)
-    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
-    job, _ = configured(FederatedJob.model_validate(document), named([THICK, THICK]), has_gpu=False, versions=versions)
-    return resolve(job, {"north": {}, "south": {}}, None, "example.org")
-
-
-def test_version_0_2_reads_todays_statistics_and_the_plan_for_its_sites():
-    code = """
-import sys
-from fedward_protocol.inspection import pack_statistics, unpack_statistics
-from fedward_protocol.plan import Plan
-print(Plan.parse(sys.argv[1].encode()).model.network.name, pack_statistics(unpack_statistics(sys.argv[2])))
-"""
-    arguments = [hubs_plan(["0.3.0", "0.2.0"]).canonical().decode(), pack_statistics(THICK)]
-    environment = releases.environment("e22cf7d8")
-    network, packed = subprocess.check_output([sys.executable, "-c", code, *arguments], env=environment).split()
-
-    assert network == b"DynUNet"
-    assert unpack_statistics(packed.decode()).labels == (lesion(one_piece=None, thickness=None),)
-    assert unpack_statistics(pack_statistics(THICK)) == THICK
-
-
-def test_version_0_3_reads_todays_statistics_and_the_plan_for_its_sites():
-    code = """
-import sys
-from fedward_protocol.datasets.inspection import unpack_statistics
-from fedward_protocol.plan import Plan
-print(Plan.parse(sys.argv[1].encode()).model.network.pretrained, unpack_statistics(sys.argv[2]).labels[0].thickness)
-"""
-    measured = site((256, 256, 24), labels=[lesion(kept_dice=(1, 0.9, 0.8, 0.7))])
-    arguments = [hubs_plan(["0.4.0", "0.3.0"]).canonical().decode(), pack_statistics(measured)]
-    printed = subprocess.check_output([sys.executable, "-c", code, *arguments], env=releases.environment("467c1fa3"))
-
-    assert printed.split() == [b"timm/resnet18.a1_in1k", b"40.0"]
-    assert unpack_statistics(pack_statistics(measured)) == measured
-
-
-def test_the_hub_chooses_newer_settings_only_if_it_can_tell_that_every_trainer_has_them():
-    assert hubs_plan(["0.4.0", "0.10.1"]).model.network.name == "MobileNetUNet"
-    assert hubs_plan(["0.3.0", "0.10.1"]).model.network.name == "ResNetUNet"
-    assert hubs_plan(["0.3.0", ""]).model.network.name == "DynUNet"
-    assert hubs_plan(["0.3.0"], image="registry.example.org/own:1").training.largest_component is None
 
 
 def test_slices_with_sided_labels_are_not_mirrored_for_that_reason():

@@ -178,8 +178,6 @@ def test_a_fine_tuned_classifier_points_out_a_scan_of_another_kind(tmp_path):
     ("given", "has_profiles"),
     [
         ({}, True),
-        ({"versions": ["0.4.0"]}, False),
-        ({"versions": ["0.5.0", "0.6.0"]}, False),
         ({"training": {"predictionChecks": False}}, False),
         ({"training": PRIVATE}, False),
         ({"evaluation": {"noise": {"epsilon": 1}}}, False),
@@ -196,11 +194,9 @@ def test_a_private_job_that_asks_for_profiles_is_refused():
         planned(PICTURES, training=PRIVATE | {"predictionChecks": True})
 
 
-@pytest.mark.parametrize(("version", "is_coarse"), [("0.5.0", False), ("0.6.0", True)])
-def test_a_job_that_asks_for_profiles_runs_at_a_site_of_0_5_with_a_warning(version, is_coarse):
-    plan, warnings = planned(PICTURES, versions=[version], training={"predictionChecks": True})
-    assert (b"coarseProfile" in plan.canonical()) == is_coarse
-    assert any("whose scans" in each for each in warnings) != is_coarse
+def test_a_job_that_asks_for_profiles_gets_coarse_ones():
+    plan, _ = planned(PICTURES, training={"predictionChecks": True})
+    assert plan.training.coarse_profile
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ from itertools import combinations
 import pytest
 from tests.unit.imaging.datasets.sites import nnunet, split_of
 
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.split import split_cases
@@ -65,9 +64,3 @@ def test_near_copies_share_a_fold_also_if_another_fold_stays_empty(tmp_path):
     splits = [split_cases(dataset.folder, [each.checked for each in cases], data, 0, copies) for data in folds]
     assert [of_case.count("test") for of_case in zip(*splits, strict=True)] == [1] * 6
     assert all(len(set(split[:3])) == 1 for split in splits)
-
-
-def test_an_older_site_never_gets_a_fold():
-    assert "fold" not in Data(dataset="data").model_dump()
-    conflicts = Capabilities.of_sites(["0.8.0"]).conflicts({"data": {"fold": {"number": 1, "count": 5}}})
-    assert [field for field, _ in conflicts] == ["data.fold"]

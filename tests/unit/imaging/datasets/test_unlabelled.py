@@ -6,7 +6,6 @@ from tests.unit.imaging.datasets.sites import declare, nnunet, noise, save, writ
 from tests.unit.node.trainer.own_programs import federation_at, job_at
 from typer.testing import CliRunner
 
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import load_job
@@ -235,8 +234,3 @@ def test_a_forgotten_target_is_not_taken_for_a_job_without_labels(tmp_path):
 def test_a_job_that_needs_labels_cannot_be_unlabelled(tmp_path, settings):
     with pytest.raises(InputError, match=r"data\.format"):
         configured(pictures(tmp_path / "site"), "data.format=unlabelled", *settings).plan()
-
-
-def test_a_site_of_an_older_release_cannot_take_part():
-    conflicts = Capabilities.of_sites(["0.10.0"]).conflicts({"data": {"format": "unlabelled"}})
-    assert [field for field, _ in conflicts] == ["data.format"]

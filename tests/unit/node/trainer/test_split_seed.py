@@ -5,7 +5,6 @@ from tests.unit.node.factories import SITE, make_plan
 
 from fedward.job_file import Job
 from fedward.splits import divide
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
@@ -33,9 +32,3 @@ def test_the_split_seed_draws_the_split_that_the_same_job_seed_does(tmp_path):
     assert all(one != other for one, other in zip(first, second, strict=True))
     assert splits_by_every_way(tmp_path, plan_with(seed=1, split_seed=0)) == first
     assert splits_by_every_way(tmp_path, plan_with(seed=0, split_seed=1)) == second
-
-
-def test_an_older_site_never_gets_a_split_seed():
-    assert b"splitSeed" not in plan_with(seed=3).canonical()
-    conflicts = Capabilities.of_sites(["0.6.0"]).conflicts({"data": {"splitSeed": 0}})
-    assert [field for field, _ in conflicts] == ["data.splitSeed"]

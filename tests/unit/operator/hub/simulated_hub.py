@@ -12,6 +12,7 @@ from fedward_operator.hub.reconciler import HubReconciler
 from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
 from fedward_protocol.datasets.inspection import pack_statistics
+from fedward_protocol.releases import VERSION
 
 VERSIONS = itertools.count(1)
 SETTINGS = HubSettings("fed.example.org", "hub.example:443", "example.org/aggregator:1", "example.org/trainer:1")
@@ -85,7 +86,7 @@ class Hub:
         self.caches.jobs.put(stored({"metadata": metadata, "spec": document, "status": status}))
 
 
-def join(hub, site, published=None, gpus=0, version="", cpu_fallback=None):
+def join(hub, site, published=None, gpus=0, version=VERSION, cpu_fallback=None):
     """Add a site whose last heartbeat is long ago, so that jobs are planned and then wait."""
     annotations = {"fedward.io/offer": json.dumps({"gpus": gpus, "version": version})}
     if cpu_fallback is not None:

@@ -42,13 +42,13 @@ def with_diagnoses(patients, malignant):
     return factories.site((64, 64), cases=patients, labels=(), targets=[{"name": "diagnosis", "classes": classes}])
 
 
-def plan_at_hub(sites, min_cases, versions=(), earlier=None, **given):
+def plan_at_hub(sites, min_cases, earlier=None, **given):
     metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
     document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata}
     job = FederatedJob.model_validate(document | {"spec": factories.job_spec(sites, **given)})
     statistics = factories.named(sites)
     sizes = with_earlier_splits(shared_sizes(statistics, factories.named(min_cases)), earlier)
-    job, _ = configured(job, statistics, has_gpu=False, versions=versions, earlier=earlier, sizes=sizes)
+    job, _ = configured(job, statistics, has_gpu=False, earlier=earlier, sizes=sizes)
     plan = resolve(job, {name: {} for name in statistics}, None, "example.org")
     return plan, Outlook(plan, sizes)
 
@@ -102,11 +102,11 @@ def test_the_table_equals_what_the_gateways_release(tmp_path, seed):
     patients = [max(least, 1) + random.randrange(random.choice([8, 45])) for least in min_cases]
     fold = {"fold": {"number": random.randint(1, 4), "count": 4}}
     test = random.choice([{}, fold, *({"testFraction": share} for share in (0.1, 0.2, 0.4))])
+    fitting = random.choice([{}, {}, {"fitSplit": False}])
     plan, outlook = plan_at_hub(
         list(map(with_tumours, patients)),
         min_cases,
-        versions=random.choice([(), (), ["0.9.0"]]),
-        data={"validationFraction": random.choice([0.1, 0.2, 0.4]), **test},
+        data={"validationFraction": random.choice([0.1, 0.2, 0.4]), **test, **fitting},
         evaluation=random.choice([{}, {"externalSites": ["west"]}]),
         seed=seed,
     )
@@ -189,18 +189,16 @@ def test_a_test_that_nobody_may_report_is_the_first_warning():
     assert "evaluation.externalSites" in outlook.warnings()[0].remedy
 
 
-@pytest.mark.parametrize(
-    ("min_cases", "version", "is_fitted"), [(5, "0.10.0", True), (5, "0.9.0", False), (1, "0.10.0", False)]
-)
-def test_a_split_is_fitted_if_a_site_has_min_cases_and_all_can_follow(min_cases, version, is_fitted):
-    plan, _ = plan_at_hub([with_tumours(16)], [min_cases], [version])
+@pytest.mark.parametrize(("min_cases", "is_fitted"), [(5, True), (1, False)])
+def test_a_split_is_fitted_if_a_site_has_min_cases(min_cases, is_fitted):
+    plan, _ = plan_at_hub([with_tumours(16)], [min_cases])
     assert (b"fitSplit" in plan.canonical()) == is_fitted
 
 
-@pytest.mark.parametrize("version", ["0.9.0", "0.10.0"])
-def test_a_continued_job_draws_as_the_earlier_one_did(version):
+@pytest.mark.parametrize("min_cases", [1, 5])
+def test_a_continued_job_draws_as_the_earlier_one_did(min_cases):
     sites = [with_tumours(16)]
-    first, _ = plan_at_hub(sites, [5], [version])
+    first, _ = plan_at_hub(sites, [min_cases])
     second, _ = plan_at_hub(sites, [5], earlier=EarlierModel(first), model={"initial": {"job": "first"}})
     assert second.data.fit_split == first.data.fit_split
 

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from tests.unit.operator.hub.planned_jobs import FEDERATION, job
 
-from fedward_operator.hub.planning import UnresolvableError, code_of, configured, given_fields, resolve
+from fedward_operator.hub.planning import UnresolvableError, code_of, given_fields, resolve
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.plan import Plan, Script
 
@@ -137,14 +137,3 @@ def test_the_partial_sections_of_an_automatic_job_stay_as_given(rule):
 def test_other_fields_need_their_algorithm(model, field):
     with pytest.raises(ValueError, match=f"aggregation.FedAvg.{field}"):
         job(["north"], model=model, aggregation={field: 0.3})
-
-
-def test_only_an_exponent_on_secure_weights_needs_sites_of_version_0_9():
-    def check(version, **rule):
-        configured(job(["north"], aggregation=rule), {}, has_gpu=False, versions=["0.9.0", version])
-
-    check("0.8.0", secure=True)
-    check("0.8.0", weightExponent=0.5)
-    check("0.9.0", secure=True, weightExponent=0.5)
-    with pytest.raises(UnresolvableError, match=r"aggregation\.weightExponent: .* 0\.9 is needed"):
-        check("0.8.0", secure=True, weightExponent=0.5)

@@ -95,23 +95,18 @@ async def test_an_automatic_job_waits_for_every_site_and_names_the_remedy(hub, p
     assert remedy in find(hub.api.status["conditions"], "Admitted")["message"]
 
 
-async def test_an_automatic_job_waits_a_while_for_an_external_site_whose_absence_does_not_change_the_plan():
+async def test_an_automatic_job_does_not_wait_for_an_external_site_whose_absence_does_not_change_the_plan():
     wanted = spec(**AUTOMATIC, evaluation={"externalSites": ["east"]})
-    late, never = Hub(), Hub()
-    for hub in (late, never):
+    connected, absent = Hub(), Hub()
+    for hub in (connected, absent):
         hub.caches.sites.put(stored({"metadata": {"name": "east"}, "spec": {}}))
         for site in set(SITES) - {"east"}:
-            join(hub, site, sharing(statistics()), version="0.9.0")
-        assert await settle(hub, wanted) == []
-        admitted = find(hub.api.status["conditions"], "Admitted")
-        assert (admitted["reason"], "east" in admitted["message"]) == ("WaitingForSites", True)
+            join(hub, site, sharing(statistics()))
+    join(connected, "east")
 
-    join(late, "east", version="0.9.0")
-    never.now += wanted.rounds.deadline
+    (plan,) = await settle(connected, wanted)
 
-    (plan,) = await settle(late, wanted)
-    assert await settle(never, wanted) == [plan]
-    assert "east" in find(never.api.status["conditions"], "SettingsChecked")["message"]
+    assert await settle(absent, wanted) == [plan]
 
 
 async def test_the_effort_is_full_only_if_every_trainer_gets_a_gpu():
@@ -220,9 +215,8 @@ async def test_a_classifier_has_the_class_order_of_the_job_that_it_starts_from(h
 @pytest.mark.parametrize(
     "initial", [{"job": "earlier"}, {"persistentVolumeClaim": {"claimName": "models", "path": "a"}, "sha256": "e" * 64}]
 )
-@pytest.mark.parametrize(("version", "threshold"), [("0.4.0", 0.25), ("0.3.0", None)])
-async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weights(hub, initial, version, threshold):
-    earlier = plan_for(hospital(), versions=["0.10.0"], training={"patch": [56, 42]})
+async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weights(hub, initial):
+    earlier = plan_for(hospital(), training={"patch": [56, 42]})
     files = {"plan.json": earlier.canonical().decode()}
     hub.api.writes.append((kinds.CONFIG_MAP, {"metadata": {"name": naming.plan("earlier")}, "data": files}))
     model = {"sha256": "e" * 64, "thresholds": {"malignant": 0.25}}
@@ -231,20 +225,18 @@ async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weight
     later = {"namespace": KEY[0], "name": "a-later-scoring", "creationTimestamp": "2030-01-01T00:00:00Z"}
     hub.caches.jobs.put(stored({"metadata": later, "spec": {}, "status": status}))
     for site in SITES:
-        join(hub, site, sharing(hospital(channels=("red", "green", "blue"))), version=version)
+        join(hub, site, sharing(hospital(channels=("red", "green", "blue"))))
 
     _, made = await settle(hub, spec(model={"auto": {}, "initial": initial}, rounds={"count": 0}, training={}))
 
     plan = Plan.parse(made.encode())
     assert (plan.data.modalities, plan.training.patch) == (("image",), (56, 42))
-    assert plan.data.targets[0].threshold == threshold
-    warning = find(hub.api.status["conditions"], "SettingsChecked")
-    assert warning is None if threshold else "a site has version 0.3" in warning["message"]
+    assert plan.data.targets[0].threshold == 0.25
+    assert find(hub.api.status["conditions"], "SettingsChecked") is None
 
 
-@pytest.mark.parametrize("version", ["0.8.0", "0.9.0"])
-async def test_a_job_with_only_external_sites_needs_no_statistics_and_counts_them_for_its_quorum(hub, version):
-    earlier = plan_for(hospital(), versions=["0.10.0"], training={"patch": [56, 42]})
+async def test_a_job_with_only_external_sites_needs_no_statistics_and_counts_them_for_its_quorum(hub):
+    earlier = plan_for(hospital(), training={"patch": [56, 42]})
     earlier = earlier.model_copy(update={"sites": ("elsewhere",)})
     files = {"plan.json": earlier.canonical().decode()}
     hub.api.writes.append((kinds.CONFIG_MAP, {"metadata": {"name": naming.plan("earlier")}, "data": files}))
@@ -252,7 +244,7 @@ async def test_a_job_with_only_external_sites_needs_no_statistics_and_counts_the
     status = {"conditions": [{"type": "Completed", "status": "True"}], "model": model}
     hub.caches.jobs.put(stored({"metadata": {"namespace": KEY[0], "name": "earlier"}, "spec": {}, "status": status}))
     for site in SITES:
-        join(hub, site, version=version)
+        join(hub, site)
     source = {"auto": {}, "initial": {"job": "earlier"}}
 
     _, made = await settle(
@@ -269,7 +261,7 @@ async def test_a_job_with_only_external_sites_needs_no_statistics_and_counts_the
 @pytest.mark.parametrize(("absent", "trained_before"), [(True, False), (False, False), (True, True)])
 async def test_a_listed_site_is_external_only_if_it_has_never_trained_the_model(hub, absent, trained_before):
     site = SITES[0]
-    earlier = plan_for(hospital(), versions=["0.10.0"], training={"patch": [56, 42]})
+    earlier = plan_for(hospital(), training={"patch": [56, 42]})
     ancestors = (Ancestor(job=earlier.job, sites=(site,)),) if trained_before else ()
     earlier = earlier.model_copy(update={"sites": ("elsewhere", site), "ancestors": ancestors})
     files = {"plan.json": earlier.canonical().decode()}
@@ -278,7 +270,7 @@ async def test_a_listed_site_is_external_only_if_it_has_never_trained_the_model(
     status = {"conditions": [{"type": "Completed", "status": "True"}], "model": model}
     hub.caches.jobs.put(stored({"metadata": {"namespace": KEY[0], "name": "earlier"}, "spec": {}, "status": status}))
     for name in SITES:
-        join(hub, name, version="0.10.0")
+        join(hub, name)
     source = {"auto": {}, "initial": {"job": "earlier"}}
 
     await settle(hub, spec(model=source, rounds={"count": 0}, training={}, evaluation={"externalSites": list(SITES)}))

@@ -149,13 +149,11 @@ def test_a_site_job_is_in_the_sites_namespace_and_satisfies_the_schema():
     assert (checked.plan, checked.plan_digest, checked.image) == ("{}", "d" * 64, None)
 
 
-@pytest.mark.parametrize(
-    ("offered", "version", "gpus"), [(0, "0.3.0", 1), (2, "0.3.0", 2), (8, "0.3.0", 4), (2, "0.2.0", 4), (2, "", 2)]
-)
-def test_a_site_gets_as_many_gpus_as_it_offers_within_the_jobs_range(offered, version, gpus):
+@pytest.mark.parametrize(("offered", "gpus"), [(0, 1), (2, 2), (8, 4)])
+def test_a_site_gets_as_many_gpus_as_it_offers_within_the_jobs_range(offered, gpus):
     model = {"script": {"configMap": "code", "processes": 4}}
     wanted = spec(model=model, resources={"gpu": {"upTo": 4}})
-    assert resources.gpus_at(wanted, FederatedSiteStatus(gpus=offered, version=version)) == gpus
+    assert resources.gpus_at(wanted, FederatedSiteStatus(gpus=offered)) == gpus
 
 
 def test_only_a_deadline_that_the_user_has_set_ends_a_test_that_advances():
