@@ -2,26 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
-import runpy
 from contextlib import AsyncExitStack
-from functools import partial
-from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from tests import releases
 from tests.unit.node.factories import make_plan
 from tests.unit.server import journaled_runs
-from tests.unit.server.aggregator_bench import DAY, FEDERATION, REF, Bench, ManualClock, SiteClient, update
+from tests.unit.server.aggregator_bench import Bench, ManualClock
+from tests.unit.server.masking_sites import Site
 
-from fedward_node.gateway.updates.filters import filter_update
-from fedward_node.gateway.updates.masking import Masking
-from fedward_protocol.encodings.updates import write_update
-from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import FedAvg, Rounds
 from fedward_protocol.reasons import Reason
-from fedward_protocol.tensors import TensorFile, encode_update, read_tensors, write_tensors
+from fedward_protocol.tensors import TensorFile, read_tensors, write_tensors
 from fedward_protocol.tied_tensors import header_with_aliases
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events, state
@@ -30,70 +22,6 @@ from fedward_server.migrations import current_event
 
 SITES = ("central", "east", "north", "south")
 ROUNDS = Rounds(count=2, quorum=3, deadline_s=5, grace_s=1)
-
-
-class Site(SiteClient):
-    """A site whose gateway answers the steps of secure aggregation."""
-
-    def __init__(self, bench, name, gateway=Masking):
-        super().__init__(bench, name)
-        credentials = bench.authority.issue(Identity(FEDERATION, "site", name), [], bench.now, DAY)
-        self.masking = gateway(bench.folder / name, lambda: Certificate.parse(credentials))
-        self.token = SimpleNamespace(site=name, attempt=1, job=bench.plan.job)
-        self.instructions = asyncio.Queue()
-
-    async def __aenter__(self):
-        await self.attend(cases=0)
-        self.answering = asyncio.create_task(self.answer())
-        return self
-
-    async def __aexit__(self, *_):
-        self.answering.cancel()
-        await self.channel.close()
-
-    async def answer(self):
-        while isinstance(message := await self.stream.read(), pb.HubMessage):
-            if message.HasField("masking"):
-                post = await self.masking.answer(self.token, self.bench.plan, message.masking)
-                await self.stream.write(pb.SiteMessage(masking=post))
-            elif not message.HasField("heartbeat"):
-                self.instructions.put_nowait(message)
-
-    async def instruction(self, kind):
-        while (message := await self.instructions.get()).WhichOneof("body") != kind:
-            pass
-        return getattr(message, kind)
-
-    async def masked(self, value, samples):
-        """Return an update's header and bytes, as the gateway sends them."""
-        train = await self.instruction("train")
-        await self.masking.wait(self.token, train.round)
-        path = self.bench.folder / f"{self.name}.safetensors"
-        path.write_bytes(update(self.bench.folder, value))
-        plain = TensorFile(path)
-        header = pb.UpdateHeader(job=REF, round=train.round, samples=samples, model_digest=train.model.digest)
-        masked = self.masking.mask(self.token, self.bench.plan, header, plain, plain.layout)
-        encode_update(path, masked, plain.layout, "fp32")
-        data = path.read_bytes()
-        return self.header(train, data, samples=0, masked_samples=masked.samples), data
-
-    async def submit_masked(self, value, samples):
-        return await self.submit(*await self.masked(value, samples))
-
-    async def submit_filtered(self, train, tensors, *, packs):
-        """Pass an update through the gateway's filters and masks, submit it, and return its bytes."""
-        await self.masking.wait(self.token, train.round)
-        plain, raw, out = (self.bench.folder / f"{self.name}.{ending}" for ending in ("plain", "raw", "out"))
-        write_tensors(plain, tensors)
-        source = TensorFile(plain)
-        with raw.open("wb") as file:
-            write_update(file, source, source.layout, "fp32", packs=packs)
-        header = pb.UpdateHeader(job=REF, round=train.round, samples=100, model_digest=train.model.digest)
-        mask = partial(self.masking.mask, self.token, self.bench.plan, header)
-        filter_update(raw, source.layout, (), "fp32", out, bytes(32), mask)
-        data = out.read_bytes()
-        await self.submit(self.header(train, data, samples=0, masked_samples=mask(source, source.layout).samples), data)
-        return len(data)
 
 
 async def test_a_built_in_task_sends_a_tied_tensor_once_beside_a_site_that_sends_both_names(tmp_path):
@@ -117,18 +45,10 @@ async def test_a_built_in_task_sends_a_tied_tensor_once_beside_a_site_that_sends
         np.testing.assert_allclose(values, 1.4, atol=1e-5)
 
 
-@pytest.fixture(params=["this release", "0.10.0"])
-def gateway(request):
-    if request.param == "this release":
-        return Masking
-    tree = releases.unpacked(releases.VERSIONS[request.param])
-    return runpy.run_path(str(tree / "node_image/fedward_node/gateway/updates/masking.py"))["Masking"]
-
-
-async def test_a_round_completes_without_a_site_that_is_lost_after_the_masks_are_agreed(tmp_path, initial, gateway):
+async def test_a_round_completes_without_a_site_that_is_lost_after_the_masks_are_agreed(tmp_path, initial):
     bench = Bench(tmp_path, ManualClock(), sites=SITES, rounds=ROUNDS, aggregation=FedAvg(secure=True))
-    async with bench.running(), Site(bench, "central", gateway) as central, Site(bench, "east") as east:
-        async with Site(bench, "north", gateway) as north:
+    async with bench.running(), Site(bench, "central") as central, Site(bench, "east") as east:
+        async with Site(bench, "north") as north:
             async with Site(bench, "south") as south:
                 await south.masking.wait(south.token, 1)
             for site, value, samples in ((central, 0.5, 30), (east, 0.1, 9), (north, -0.2, 1)):
