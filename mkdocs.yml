@@ -33,16 +33,9 @@ plugins:
   - search:
       # Words also end at dots and capitals, so that "patience" finds `rounds.patience`. "GPUs" stays whole.
       separator: '[\s\-,;:!?()\[\]"._/=]+|(?!\b)(?=[A-Z][a-z]{2})'
-hooks: [scripts/example_pages.py, scripts/project_pages.py, scripts/redirects.py, scripts/search_questions.py]
-# These pages only forward readers of the repository. The site has redirects instead, and the keywords in its index.
-exclude_docs: |
-  /search-keywords.yaml
-  /*.md
-  !/README.md
-  /how-to/contributor.md
-  /how-to/images.md
-  /how-to/share-a-hub.md
-  /reference/data-warnings.md
+hooks: [scripts/example_pages.py, scripts/project_pages.py, scripts/search_questions.py]
+# The site has the keywords in its index.
+exclude_docs: /search-keywords.yaml
 nav:
   - Start:
       - Home: README.md
@@ -74,7 +67,6 @@ nav:
       - Operate and restore a hub: how-to/operate-a-hub.md
       - Monitoring: how-to/monitoring.md
       - Upgrade: how-to/upgrading.md
-      - Upgrade from older releases: how-to/upgrading-older-releases.md
       - Troubleshooting by symptom: how-to/symptoms.md
   - Protect patients:
       - What leaves a hospital: explanation/privacy.md

@@ -7,10 +7,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from hack.releases import RELEASES
-from mkdocs.commands.build import build
-from mkdocs.config import load_config
-from tests import releases
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator import reasons as operator_reasons
@@ -162,79 +158,18 @@ def test_every_link_has_a_target(page):
     assert [link for link in links(page) if not has_target(link, page)] == []
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_the_links_in_a_releases_messages_and_charts_still_have_a_target(release):
-    tree = releases.unpacked(release)
-    found = printed_links(tree)
-    assert found
-    # Messages build these anchors from a reason.
-    for page in tree.glob("docs/**/troubleshooting.md"):
-        found |= {f"{page.relative_to(tree)}#{reason.lower()}" for reason in headings(page, "###")}
-    assert {link for link in found if not has_target(link, ROOT / "README.md")} == set()
-
-
-def test_only_pages_that_a_release_names_lie_beside_the_index():
-    named = {link.partition("#")[0] for release in RELEASES for link in printed_links(releases.unpacked(release))}
-    assert {f"docs/{page.name}" for page in ROOT.glob("docs/*.md")} - named == {"docs/README.md"}
-
-
-def test_todays_messages_and_charts_link_to_pages_without_a_detour():
+def test_the_links_in_messages_and_charts_have_a_target():
     found = printed_links(ROOT) | links_in(ROOT, "examples/*.yaml", "scripts/*.sh", "*.md")
-    found.discard("docs/README.md")
-    assert {link for link in found if link.count("/") == 1 or not has_target(link, ROOT / "README.md")} == set()
+    assert {link for link in found if not has_target(link, ROOT / "README.md")} == set()
 
 
 def test_the_index_and_the_menu_list_every_page():
     docs = ROOT / "docs"
-    pages = {
-        str(page.relative_to(docs)) for page in docs.glob("*/*.md") if "This page has moved" not in page.read_text()
-    }
+    pages = {str(page.relative_to(docs)) for page in docs.glob("*/*.md")}
     menu = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
 
     assert pages - set(links(docs / "README.md")) == set()
     assert pages - set(menu.split()) == set()
-
-
-@pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("site")
-    build(load_config(str(ROOT / "mkdocs.yml"), site_dir=str(folder)))
-    return folder
-
-
-def opened(site, address):
-    """Return the file that a browser shows for an address, after a redirect that keeps the anchor."""
-    page = site / address / "index.html"
-    redirect = re.search(r'location\.replace\("(.+)" \+ location\.hash', page.read_text())
-    return (page.parent / redirect[1] / "index.html").resolve() if redirect else page
-
-
-@pytest.mark.parametrize("release", RELEASES)
-def test_the_site_keeps_a_releases_pages_and_the_anchors_of_its_messages(site, release):
-    tree = releases.unpacked(release)
-    pages = {str(page.relative_to(tree)) for page in tree.glob("docs/**/*.md") if page.stem not in ("index", "README")}
-    # These pages of the first releases have no successor.
-    pages = {page for page in pages if not page.startswith(("docs/decisions/", "docs/tracing.md"))}
-    lost = set()
-    for link in pages | printed_links(tree):
-        path, _, anchor = link.partition("#")
-        shown = opened(site, path.removeprefix("docs/").removesuffix(".md")).read_text()
-        if (f'id="{anchor}"' if anchor else "<article") not in shown:
-            lost.add(link)
-    assert lost == set()
-
-
-@pytest.mark.parametrize(
-    ("address", "page"),
-    [
-        ("privacy", "explanation/privacy"),
-        ("monitoring", "how-to/monitoring"),
-        ("how-to/frameworks", "how-to/training-programs"),
-        ("one-server", "how-to/one-server"),
-    ],
-)
-def test_the_site_redirects_an_old_address_to_the_page_with_its_topic(site, address, page):
-    assert opened(site, address) == site / page / "index.html"
 
 
 def test_the_files_of_the_tour_through_one_round_exist():
