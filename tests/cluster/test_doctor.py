@@ -85,7 +85,7 @@ def test_helm_test_waits_for_the_check_and_prints_its_log(federation, installed,
 def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation, installed):
     plane, kubectl = federation.hospital, kubectl_of(federation.hospital)
     kubectl(["label", "namespace", installed, "pod-security.kubernetes.io/enforce=restricted"])
-    assert "set policy.gpus" in fedward(plane, "doctor", "site", "--gpu", "-n", installed).stderr
+    assert "set policy.gpus" in fedward(plane, "doctor", "--gpu", "-n", installed).stderr
     policy = POLICY | {"gpus": {}, "nodeSelector": {"type": "kwok"}, "limits": {"memory": "12Gi"}}
     make(plane, f"{GROUP}/namespaces/{installed}/sitepolicies", resource("SitePolicy", "policy", installed, policy))
     card = {"card": "Tesla T4", "memoryGiB": 14.6, "precision": "float16"}

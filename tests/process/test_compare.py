@@ -1,4 +1,4 @@
-"""`fedward compare`, and `--baselines` and `fedward report A B`, which share its code."""
+"""`fedward compare`, and `fedward report A B`, which shares its code."""
 
 import shutil
 from pathlib import Path
@@ -7,18 +7,16 @@ from xml.etree import ElementTree
 
 import numpy as np
 import pytest
-from bench.accuracy.scorer import dice_by_patient
 from PIL import Image
 from safetensors.numpy import load_file
 from scipy import stats
 from sklearn.metrics import roc_auc_score
 from tests.process.in_process import fedward
 from tests.process.threshold_study import BRIGHTNESS, PROGRAM, cases_of, rows_of, write_hospital
-from tests.unit.cli.trained_models import predict
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
 from fedward_cli import api
-from fedward_cli.records import read_baselines, read_result
+from fedward_cli.records import read_result
 
 pytestmark = pytest.mark.process
 
@@ -129,32 +127,6 @@ def test_a_changed_variant_is_refused_and_the_table_stays(study):
 
     assert "training.optimizer.lr: was 0.6, is 0.5" in printed
     assert (study.folder / "out/scores.csv").read_bytes() == table
-
-
-@pytest.mark.thorough
-@pytest.mark.torch
-@pytest.mark.usefixtures("segmentation_server")
-def test_baselines_have_the_dice_of_their_predicted_files(tmp_path):
-    sites = [write_hospital(tmp_path / name, brightness, patients=6) for name, brightness in BRIGHTNESS.items()]
-    write_hospital(tmp_path / "west", 80, patients=4)
-    network = "--set=model.network={name: UNet, args: {channels: [4, 8], strides: [2]}}"
-    out = tmp_path / "run"
-
-    printed = fedward(
-        *("run", *sites, f"--external-site=west={tmp_path / 'west'}", "--baselines", "--out", out),
-        *(network, "--rounds=2", "--set=training.localSteps=3"),
-    )
-
-    table = {row["variant"]: row for row in rows_of(out / "tables/baselines.csv")}
-    steps = {name: int(row["steps"]) for name, row in table.items()}
-    assert steps == {"federated": 12, "pooled": 12, "alone-north": 6, "alone-south": 6}
-    assert predict(out / "baselines/runs/pooled-seed-0", tmp_path / "west/images", "--out", tmp_path / "found") == 0
-    dice = np.mean(list(dice_by_patient(tmp_path / "west", tmp_path / "found").values()))
-    assert float(table["pooled"]["value"]) == pytest.approx(dice, abs=1e-4)
-    for text in (printed, (out / "report.html").read_text(), (out / "model-card.md").read_text()):
-        assert f"{dice:.3f}" in text.partition("minus federated")[2]
-    released = read_baselines(out)
-    assert released.central.sites.keys() == released.local.keys() == BRIGHTNESS.keys()
 
 
 @pytest.mark.thorough

@@ -10,6 +10,7 @@ from tests.process.toy_federation import documents
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.run import run_local
 from fedward_cli.records import read_result
+from fedward_cli.terminal.view import View
 
 pytestmark = pytest.mark.process
 
@@ -22,6 +23,16 @@ SETTINGS = (
     "rounds.deadline=3s",
     "rounds.grace=0s",
 )
+
+
+class StoppingView(View):
+    """Stops a run when it first shows its progress."""
+
+    def __init__(self, stop):
+        self._stop = stop
+
+    def show(self, progress):
+        self._stop.set()
 
 
 def external_dice(result):
@@ -37,7 +48,7 @@ def test_a_missing_test_is_made_up_without_the_other_sites_and_with_the_same_mod
     log_of_north = (out / "logs/trainer-north.log").read_bytes()
 
     stop = threading.Event()
-    assert run_local(job, out, stop=stop, on_metrics=lambda _: stop.set()).state == "Stopped"
+    assert run_local(job, out, stop=stop, view=StoppingView(stop)).state == "Stopped"
     assert read_result(out) == cut_off
 
     (tmp_path / "east/hang").unlink()

@@ -166,9 +166,3 @@ def _examine_isolation(objects: list[Manifest], run: Kubectl) -> tuple[list[Obje
     if others:
         unchecked.append(f"whether {', '.join(others)} open trainers; ask the cluster's administrator")
     return findings, unchecked
-
-
-def require_role(role: str, namespace: str, run: Kubectl = kubectl) -> None:
-    """Raise a ClusterError unless the namespace has an operator of this role, `hub` or `site`."""
-    if find(run, "deployment", f"fedward-{role}-operator", namespace) is None:
-        raise ClusterError(f"there is no {role} in the namespace {namespace}: name its release's namespace with -n")

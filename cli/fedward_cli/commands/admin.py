@@ -9,7 +9,6 @@ from typing import Annotated, Any
 
 import typer
 
-from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, InputError
 
 # Everything else is imported where it is used, so that `fedward --help` answers at once.
@@ -20,13 +19,6 @@ class Approval(StrEnum):
 
     AUTOMATIC = "automatic"
     MANUAL = "manual"
-
-
-class Role(StrEnum):
-    """Whether a cluster is a federation's hub or one of its sites."""
-
-    HUB = "hub"
-    SITE = "site"
 
 
 HubNamespace = Annotated[str, typer.Option("--namespace", "-n", help="Namespace of the hub's Helm release.")]
@@ -139,7 +131,6 @@ def approve(
     ] = None,
     namespace: SiteNamespace = None,
     yes: Yes = False,
-    output: Output = Format.TEXT,
     study: Annotated[
         bool,
         typer.Option(
@@ -155,7 +146,6 @@ def approve(
     """
     from fedward_cli.cluster import approvals, studies
     from fedward_cli.cluster.waiting_jobs import describe_waiting_job
-    from fedward_cli.deprecated.cluster_documents import of_request
 
     is_site = name == "site"
     chosen = site if is_site else name
@@ -164,26 +154,26 @@ def approve(
     if study:
         if is_site or chosen is None:
             raise InputError("--study: needs the name of one of the study's jobs; fedward approve lists what waits")
-        _approve_study(chosen, namespace, yes, output)
+        _approve_study(chosen, namespace, yes)
         return
     if chosen is None:
         waiting = approvals.pending_sites() if is_site else approvals.pending_jobs(namespace)
         text = "\n".join(map(str if is_site else describe_waiting_job, waiting)) or "Nothing is waiting for approval."
         if not is_site:
             text = "\n".join([text, *studies.list_studies(namespace)])
-        _print(output, text, {"waiting": [of_request(each) for each in waiting]})
+        typer.echo(text)
         return
     request = approvals.site_request(chosen) if is_site else approvals.job_to_approve(chosen, namespace)
     if not is_site:
-        typer.echo(f"{_short_review(request.found)}\n", err=output is not Format.TEXT)
-    typer.echo(request, err=output is not Format.TEXT)
+        typer.echo(f"{_short_review(request.found)}\n")
+    typer.echo(request)
     if not request.is_approved:
-        confirm("Approve?", yes, output)
+        confirm("Approve?", yes)
         if is_site:
             approvals.approve_site(request)
         else:
             approvals.approve_job(request)
-    _print(output, "Approved.", of_request(request) | {"approved": True})
+    typer.echo("Approved.")
 
 
 def invite(
@@ -236,18 +226,17 @@ def invite(
 def revoke_site(
     name: Annotated[str, typer.Argument(help="Name of the site in the federation.")],
     yes: Yes = False,
-    output: Output = Format.TEXT,
 ) -> None:
     """Revoke a site: its tokens become invalid within seconds, and jobs fail if their quorum needs it."""
     from fedward_cli.cluster.sites import jobs_of, revoke
 
     jobs = jobs_of(name)
-    typer.echo(f"{name} takes part in {', '.join(jobs) or 'no job'}.", err=output is not Format.TEXT)
+    typer.echo(f"{name} takes part in {', '.join(jobs) or 'no job'}.")
     if jobs:
         typer.echo("A running job fails if its quorum needs this site. By default, it needs every site.", err=True)
-    confirm(f"Revoke {name}?", yes, output)
+    confirm(f"Revoke {name}?", yes)
     text = f"{name} is revoked." if revoke(name) else f"{name} is revoked: it had been deleted, and has no rights left."
-    _print(output, text, {"site": name, "revoked": True, "jobs": jobs})
+    typer.echo(text)
 
 
 def doctor(
@@ -260,31 +249,23 @@ def doctor(
             "--gpu", help="At a hospital, also test one GPU in a pod, and print its model, driver and precision."
         ),
     ] = False,
-    role: Annotated[Role | None, typer.Argument(hidden=True)] = None,
-    output: Output = Format.TEXT,
 ) -> None:
     """Diagnose problems with an installation and its jobs. Exits with 1 if it finds any."""
-    from fedward_cli.cluster.doctor import examine, require_role
-    from fedward_cli.deprecated.cluster_documents import of_diagnosis
+    from fedward_cli.cluster.doctor import examine
 
-    if role:
-        namespace = namespace or "fedward"
-        require_role(role, namespace)
-    # A hub's jobs are in other namespaces.
-    diagnosis = examine(None if role is Role.HUB else namespace)
-    _print(output, str(diagnosis), of_diagnosis(diagnosis, role, namespace))
+    diagnosis = examine(namespace)
+    typer.echo(diagnosis)
     if gpu:
         from fedward_cli.cluster.gpu_check import check_gpu
 
-        if not check_gpu(namespace or "fedward", lambda line: typer.echo(line, err=output is not Format.TEXT)):
+        if not check_gpu(namespace or "fedward", typer.echo):
             raise typer.Exit(FAILED)
     if not diagnosis.is_healthy:
         raise typer.Exit(FAILED)
 
 
-def _approve_study(name: str, namespace: str | None, yes: bool, output: Format) -> None:
+def _approve_study(name: str, namespace: str | None, yes: bool) -> None:
     from fedward_cli.cluster import approvals, studies
-    from fedward_cli.deprecated.cluster_documents import of_request
     from fedward_cli.study import pages, subject
     from fedward_cli.study.review import review
 
@@ -294,10 +275,10 @@ def _approve_study(name: str, namespace: str | None, yes: bool, output: Format) 
     assert digest is not None
     assert last_day is not None
     request = replace(request, details=request.details | {"study": digest, "until": last_day})
-    typer.echo(f"{pages.as_text(review(reviewed), is_short=True)}\n\n{request}", err=output is not Format.TEXT)
-    confirm("Approve the whole study?", yes, output)
+    typer.echo(f"{pages.as_text(review(reviewed), is_short=True)}\n\n{request}")
+    confirm("Approve the whole study?", yes)
     studies.approve_study(request, digest, last_day)
-    _print(output, f"Approved the study until {last_day}.", of_request(request) | {"approved": True})
+    typer.echo(f"Approved the study until {last_day}.")
 
 
 def _short_review(site_job: dict[str, Any]) -> str:
@@ -311,16 +292,7 @@ def _short_review(site_job: dict[str, Any]) -> str:
         return f"warning: there is no review: {pages.plain(error)}"
 
 
-def _print(output: Format, text: str, document: dict[str, Any]) -> None:
-    if output is Format.TEXT:
-        typer.echo(text)
-    else:
-        show(output, document)
-
-
-def confirm(question: str, yes: bool, output: Format) -> None:
+def confirm(question: str, yes: bool) -> None:
     """Ask for confirmation unless `--yes` was given, and end the command if the user does not confirm."""
-    if not yes and output is not Format.TEXT:
-        raise InputError("--output asks no questions: add --yes")
     if not yes and not typer.confirm(question):
         raise typer.Exit(FAILED)

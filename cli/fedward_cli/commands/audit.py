@@ -8,7 +8,6 @@ from typing import Annotated
 
 import typer
 
-from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, InputError
 
 audit = typer.Typer(no_args_is_help=True, help="Inspect the audit log, which records what has left a hospital.")
@@ -31,7 +30,6 @@ def register(app: typer.Typer) -> None:
 def verify(
     folder: Annotated[Path, typer.Argument(help="Audit folder of a site, or the --out folder of a run.")],
     head: Head = None,
-    output: Output = Format.TEXT,
 ) -> None:
     """Check that no entry of an audit log was changed, removed or inserted."""
     from fedward_node.gateway.audit_log.audit import verify
@@ -42,11 +40,7 @@ def verify(
         hint = "name the folder of one site" if logs else "the log is missing, or this is another folder"
         raise InputError(f"{folder}: contains {len(logs)} audit logs; {hint}")
     verdicts = {log: verify(log, head) for log in logs}
-    if output is not Format.TEXT:
-        from fedward_cli.deprecated.documents import of_verdict
-
-        show(output, {"logs": [of_verdict(log, found) for log, found in verdicts.items()]})
-    for log, found in verdicts.items() if output is Format.TEXT else ():
+    for log, found in verdicts.items():
         state = f"NOT intact after {found.records} records: {found.broken}" if found.broken else "intact"
         typer.echo(f"{log}: {state}, {found.records} records, head {found.head}", err=bool(found.broken))
     if not all(found.is_intact for found in verdicts.values()):

@@ -8,7 +8,6 @@ from typing import Annotated
 import typer
 
 from fedward_cli.commands.admin import HubNamespace, Yes, confirm
-from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED
 
 # Everything else is imported where it is used, so that `fedward --help` is fast.
@@ -23,11 +22,12 @@ def register(app: typer.Typer) -> None:
     app.add_typer(authority, name="authority")
 
 
-def show_authority(namespace: HubNamespace = "fedward", output: Output = Format.TEXT) -> None:
+def show_authority(namespace: HubNamespace = "fedward") -> None:
     """Show the trusted CAs, and the sites that have not received them yet."""
     from fedward_cli.cluster.authority import Rotation
+    from fedward_cli.jobs.yaml_text import dump_all
 
-    show(Format.YAML if output is Format.TEXT else output, Rotation(namespace, datetime.now(UTC)).document())
+    typer.echo(dump_all([Rotation(namespace, datetime.now(UTC)).document()]), nl=False)
 
 
 def rotate(
@@ -36,7 +36,6 @@ def rotate(
         bool, typer.Option("--anyway", help="Continue even if the previous step has not reached all sites.")
     ] = False,
     yes: Yes = False,
-    output: Output = Format.TEXT,
 ) -> None:
     """Run the next of the three steps of a CA rotation: trust a new CA, sign with it, and remove the old one."""
     from fedward_cli.cluster.authority import Rotation
@@ -45,19 +44,16 @@ def rotate(
     if rotation.obstacle and not anyway:
         typer.echo(f"error: {rotation.obstacle}", err=True)
         raise typer.Exit(FAILED)
-    confirm(f"Next: {rotation.description}. Continue?", yes, output)
+    confirm(f"Next: {rotation.description}. Continue?", yes)
     rotation.take_step()
-    if output is Format.TEXT:
-        typer.echo(f"Done: {rotation.description}.")
-    else:
-        show(output, {"federation": rotation.federation, "done": rotation.step})
+    typer.echo(f"Done: {rotation.description}.")
 
 
 def replace(namespace: HubNamespace = "fedward", yes: Yes = False) -> None:
     """Replace the CA in one step after its key has leaked. Running jobs pause for a few minutes."""
     from fedward_cli.cluster.authority import replace_authority
 
-    confirm("Replace the authority at once? Running jobs pause for a few minutes.", yes, Format.TEXT)
+    confirm("Replace the authority at once? Running jobs pause for a few minutes.", yes)
     replace_authority(namespace, datetime.now(UTC))
     typer.echo(
         "The Secret has a new authority. The old one works until the hub's operator has passed this on, which "

@@ -43,6 +43,9 @@ _SYNONYMS = {
     "predict": ("infer", "inference", "segment", "classify"),
     "evaluate": ("test", "validate", "score"),
     "watch": ("status",),
+    "report": ("describe",),
+    "dump": ("backup",),
+    "--install-completion": ("completion",),
     "data check": ("check",),
     "data import": ("import",),
     "data split": ("split",),
@@ -72,7 +75,7 @@ class Overview(TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         typed = args[0]
         if typed not in self.commands and not typed.startswith("-") and not ctx.resilient_parsing:
-            meanings = {name: name for name, command in self.commands.items() if not command.hidden}
+            meanings = {name: name for name in self.commands}
             meanings |= {word: name for name, words in _SYNONYMS.items() for word in words}
             similar = get_close_matches(typed.lower(), meanings, n=1)
             hint = f" Did you mean '{ctx.command_path} {meanings[similar[0]]}'?" if similar else ""

@@ -9,7 +9,6 @@ import typer
 
 from fedward_cli.commands.options import Job, Namespace, is_folder
 from fedward_cli.commands.terminal import progress_view, warn
-from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, printable
 
 
@@ -20,13 +19,12 @@ def register(app: typer.Typer) -> None:
     app.command()(track)
 
 
-def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -> None:
+def watch(job: Job, namespace: Namespace = None) -> None:
     """Show a job's progress until it ends, at the hub or at a hospital. Exits with 1 if it failed."""
     from fedward_cli.cluster.site_watch import follow_at_hub_or_site
-    from fedward_cli.deprecated.documents import Documents
-    from fedward_cli.deprecated.run_folder import follow_run
+    from fedward_cli.local.watching import follow_run
 
-    view = progress_view() if output is Format.TEXT else Documents(output)
+    view = progress_view()
     is_local = ("/" in job or Path(job, "run", "lock").exists()) and is_folder(job, namespace)
     try:
         for progress in follow_run(Path(job)) if is_local else follow_at_hub_or_site(job, namespace, view.say):
@@ -37,7 +35,7 @@ def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -
                 raise typer.Exit(FAILED)
     finally:
         view.close()
-    if output is Format.TEXT and not is_local and not progress.is_at_site:
+    if not is_local and not progress.is_at_site:
         warn(f"for the model and its final scores, run: fedward report {job} -n {progress.namespace}")
 
 
@@ -50,7 +48,6 @@ def report(
         ),
     ] = None,
     namespace: Namespace = None,
-    output: Output = Format.TEXT,
     others: Annotated[
         list[str] | None,
         typer.Argument(metavar="[JOB]...", help="More jobs or runs to compare, or cross-validation folds to combine."),
@@ -61,7 +58,7 @@ def report(
 ) -> None:
     """Write the report of a finished job, or compare several jobs. Results on a cluster are downloaded first."""
     if others:
-        _compare([job, *others], out, namespace, output)
+        _compare([job, *others], out, namespace)
         return
     is_local = is_folder(job, namespace or out)
     if is_local:
@@ -80,12 +77,9 @@ def report(
         written = write_report_without_scans(folder)
     weights = folder / "model.safetensors"
     model = str(weights) if weights.exists() else None
-    if output is Format.TEXT:
-        if not is_local:
-            _summarise(folder)
-        typer.echo(written if is_local else f"model:  {model or 'none'}\nreport: {written}")
-    else:
-        show(output, {"folder": str(folder), "model": model, "report": str(written)})
+    if not is_local:
+        _summarise(folder)
+    typer.echo(written if is_local else f"model:  {model or 'none'}\nreport: {written}")
 
 
 def _summarise(folder: Path) -> None:
@@ -101,7 +95,7 @@ def _summarise(folder: Path) -> None:
         warn(line)
 
 
-def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: Format) -> None:
+def _compare(jobs: list[str], out: Path | None, namespace: str | None) -> None:
     from fedward_cli.folders.permissions import output_folder
     from fedward_cli.report.comparison import RunComparison
 
@@ -116,11 +110,6 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: F
     if out:
         with output_folder(out, [remote.get(job, Path(job)) for job in jobs]):
             page = str(comparison.write(out))
-    if output is not Format.TEXT:
-        runs = comparison.scores_by_run().items()
-        scores = {name: [each.model_dump(by_alias=True) for each in own] for name, own in runs}
-        show(output, {"scores": scores, "notes": list(comparison.notes()), "report": page})
-        return
     for table in filter(None, (comparison.scores(), comparison.facts(), comparison.differences())):
         typer.echo(f"{table}\n")
     if comparison.folds:
@@ -143,19 +132,10 @@ def track(
     experiment: Annotated[
         str | None, typer.Option(help="Name of the MLflow experiment. Default: as set in the job, or NAMESPACE/JOB.")
     ] = None,
-    output: Output = Format.TEXT,
 ) -> None:
     """Log a run to MLflow, while it runs or afterwards. Nothing is logged twice."""
     from fedward_cli.tracking.track import track
 
-    document: dict[str, object] = {"folder": str(folder)}
-
-    def record(address: str | None, rounds: int) -> None:
-        document.update(address=address, rounds=rounds)
-
-    is_complete = track(folder, uri, experiment, typer.echo if output is Format.TEXT else warn, on_end=record)
-    if output is not Format.TEXT:
-        show(output, document | {"complete": is_complete})
-    if not is_complete:
+    if not track(folder, uri, experiment, typer.echo):
         typer.echo("error: some data is not logged; run the same command again", err=True)
         raise typer.Exit(FAILED)

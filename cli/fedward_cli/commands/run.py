@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import shutil
 import sys
-from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from fedward_cli.commands import deprecated_local as deprecated
 from fedward_cli.commands.options import (
     Arguments,
     Effort,
@@ -27,7 +25,6 @@ from fedward_cli.commands.options import (
     TrainAlone,
 )
 from fedward_cli.commands.terminal import progress_view, warn
-from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, INTERRUPTED, InputError, printable
 
 if TYPE_CHECKING:
@@ -54,10 +51,7 @@ def run(
     save: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write a job file for a cluster instead of running the job.")
     ] = None,
-    baselines: Annotated[bool, typer.Option("--baselines", hidden=True)] = False,
     effort: Effort = None,
-    metrics: deprecated.Metrics = None,
-    output: Output = Format.TEXT,
     include: Include = None,
     external_sites: ExternalSites = None,
     test_fraction: TestFraction = None,
@@ -97,7 +91,7 @@ def run(
     if save:
         _save(request.job(), save)
         return
-    _run_job(request.job_to_run(out), out, output, baselines=baselines, metrics=metrics)
+    _run_job(request.job_to_run(out), out)
 
 
 def evaluate(
@@ -130,14 +124,11 @@ def evaluate(
     """
     from fedward_cli.local.evaluation import evaluation_request
 
-    _run_job(evaluation_request(model, datasets, overrides or ()).job(), out, Format.TEXT)
+    _run_job(evaluation_request(model, datasets, overrides or ()).job(), out)
 
 
-def _run_job(
-    job: JobFile, out: Path | None, output: Format, *, baselines: bool = False, metrics: str | None = None
-) -> None:
+def _run_job(job: JobFile, out: Path | None) -> None:
     """Run a job on this machine, print its summary, and exit."""
-    from fedward_cli.deprecated.metrics_page import MetricsPage
     from fedward_cli.local.numbering import run_folder
     from fedward_cli.local.plan import notes
     from fedward_cli.local.run import run_local
@@ -145,14 +136,10 @@ def _run_job(
 
     for note in notes(job):
         warn(f"note: {note}")
-    view = RecordingView(progress_view(stderr=output is not Format.TEXT, has_summary=output is Format.TEXT))
-    page = MetricsPage()
-    with ExitStack() as stack:
-        folder = stack.enter_context(run_folder(job, out, view.say))
-        if metrics is not None:
-            view.say(f"metrics: {stack.enter_context(page.served(metrics))}")
-        result = run_local(job, folder, view=view, baselines=baselines, report=True, on_metrics=page.follow)
-    raise typer.Exit(_summarise(result, folder, output, view.printed))
+    view = RecordingView(progress_view(has_summary=True))
+    with run_folder(job, out, view.say) as folder:
+        result = run_local(job, folder, view=view, report=True)
+    raise typer.Exit(_summarise(result, folder, view.printed))
 
 
 def plan(
@@ -162,7 +149,6 @@ def plan(
     rounds: Rounds = None,
     overrides: Overrides = None,
     effort: Effort = None,
-    output: Output = Format.TEXT,
     include: Include = None,
     external_sites: ExternalSites = None,
     test_fraction: TestFraction = None,
@@ -192,9 +178,8 @@ def plan(
         changes = (arguments, sites, overrides, effort, include, external_sites, train_alone, targets, lesion, root)
         if any(changes) or rounds is not None or test_fraction is not None:
             raise InputError("--namespace shows a plan that the hub has made, so leave out the options that change it")
-        _show_plan_of_hub(source, namespace, output, width)
+        _show_plan_of_hub(source, namespace, width)
         return
-    from fedward_cli.deprecated.documents import of_plan
     from fedward_cli.jobs.automatic import configure_job
     from fedward_cli.jobs.lost_parts import lost_parts
     from fedward_cli.local.plan import caveats, plan_document, plan_summary
@@ -218,9 +203,6 @@ def plan(
     job = configure_job(request.job(), warn)
     for line in job.site_data.inventory if job.site_data else ():
         warn(line)
-    if output is not Format.TEXT:
-        show(output, of_plan(job))
-        return
     if width and not job.needs_hub:
         typer.echo(plan_summary(job, width))
     else:
@@ -231,7 +213,7 @@ def plan(
         warn(line)
 
 
-def _show_plan_of_hub(name: Path | None, namespace: str, output: Format, width: int | None) -> None:
+def _show_plan_of_hub(name: Path | None, namespace: str, width: int | None) -> None:
     """Print the plan of a job at a hub: as a screen of `width` columns, or without a width as a document."""
     from fedward_cli.cluster.kubectl import find_job, kubectl
     from fedward_cli.cluster.plans import read_plan
@@ -252,12 +234,10 @@ def _show_plan_of_hub(name: Path | None, namespace: str, output: Format, width: 
         document["outlook"] = outlook
     if choices := status_of_job(job).get("choices"):
         document["choices"] = choices
-    if output is Format.TEXT and width:
+    if width:
         typer.echo("\n".join(plan_screen(document, job["spec"], width)))
-    elif output is Format.TEXT:
-        typer.echo(dump_all([document]), nl=False)
     else:
-        show(output, document)
+        typer.echo(dump_all([document]), nl=False)
     for _, line in hub_warnings(status_of_job(job)):
         warn(line)
 
@@ -272,18 +252,14 @@ def _save(job: JobFile, file: Path) -> None:
         warn(f"warning: {warning}")
 
 
-def _summarise(result: Result, folder: Path, output: Format, printed: list[str]) -> int:
+def _summarise(result: Result, folder: Path, printed: list[str]) -> int:
     """Print how a run ended, and return the exit code."""
     from fedward_cli.terminal import summary
 
-    if output is Format.TEXT:
-        for line in summary.scores(result, folder):
-            typer.echo(printable(line))
+    for line in summary.scores(result, folder):
+        typer.echo(printable(line))
     for line in summary.problems(result, folder, printed):
         warn(line)
-    if output is Format.TEXT:
-        for line in summary.next_steps(result, folder):
-            typer.echo(printable(line))
-    else:
-        show(output, {"folder": str(folder), **result.model_dump(mode="json", by_alias=True)})
+    for line in summary.next_steps(result, folder):
+        typer.echo(printable(line))
     return {"Stopped": INTERRUPTED, "Failed": FAILED}.get(result.state, 0)

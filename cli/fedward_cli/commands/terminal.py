@@ -86,7 +86,7 @@ def progress_bar() -> Iterator[None]:
         yield
 
 
-def progress_view(*, stderr: bool = False, has_summary: bool = False) -> View:
+def progress_view(*, has_summary: bool = False) -> View:
     """Return the display for a run's progress: a live table on a terminal, and plain lines elsewhere.
 
     `has_summary` says that a summary will be printed afterwards. The table then disappears at the end, and the plain
@@ -96,8 +96,8 @@ def progress_view(*, stderr: bool = False, has_summary: bool = False) -> View:
 
     from fedward_cli.terminal.view import FewLines, Lines, LiveTable
 
-    console = Console(stderr=stderr)
+    console = Console()
     if console.is_terminal:
         return LiveTable(console, is_transient=has_summary)
     lines = FewLines if has_summary else Lines
-    return lines(lambda line: typer.echo(line, err=stderr))
+    return lines(typer.echo)

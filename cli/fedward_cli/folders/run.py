@@ -21,7 +21,7 @@ COMPARED_RUNS = "runs"
 SIMULATED_SITES = "sites"
 """The folder of a comparison that has the copies of a dataset which `--sites` has divided."""
 BASELINE_RUNS = "baselines"
-"""The folder of a run that holds the comparison with its baselines."""
+"""The folder in which a stored run may hold baselines. Erasure must find the patients' copies there too."""
 
 
 class Folder:

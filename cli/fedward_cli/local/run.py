@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 
 from fedward_cli.data.copies import check_copies
@@ -31,7 +30,6 @@ from fedward_cli.jobs.site_data import (
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.attempts import begin
-from fedward_cli.local.compare.baselines import add_baselines
 from fedward_cli.local.continuation import continue_run, resume_with_changed_data
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.missing_tests import lacks_tests, unused_sites
@@ -48,7 +46,6 @@ from fedward_cli.records import (
     read_result,
     write_record,
 )
-from fedward_cli.report import write_report
 from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_protocol import logs
@@ -61,9 +58,7 @@ def run_local(
     out: Path,
     *,
     view: View | None = None,
-    baselines: bool = False,
     report: bool = False,
-    on_metrics: Callable[[Iterable[str]], None] = lambda _: None,
     stop: threading.Event | None = None,
 ) -> Result:
     """Run a job, or resume one that was stopped, and return how it ended.
@@ -75,29 +70,13 @@ def run_local(
         job: the job with its sites' policies.
         out: the folder for all output; a run of the same plan is resumed, one with fewer rounds is continued.
         view: shows the progress.
-        baselines: afterwards train on each site alone and on all data pooled, each as a run in `out/baselines`.
         report: also write example slices and the report.
-        on_metrics: called with the addresses at which the processes serve their metrics.
         stop: stops the run like Ctrl-C, from another thread.
 
     Raises:
         InputError: the job cannot run, the folder is in use or contains another plan, or a setting is invalid.
     """
-    view, stop = view or View(), stop or threading.Event()
-    if baselines and job.job.spec.built_in_task is None:
-        view.say("warning: --baselines is ignored, because only the built-in tasks have them; see `fedward compare`")
-    result = _run(job, Folder(out), view, report=report, on_metrics=on_metrics, stop=stop)
-    if baselines and result.is_built_in and result.state == "Completed":
-        try:
-            with locked(Folder(out)):
-                is_stopped = add_baselines(job, out, result, partial(run_training, stop=stop), lambda: view)
-        except KeyboardInterrupt:  # between two trainings
-            is_stopped = True
-        if is_stopped:
-            return result.model_copy(update={"state": "Stopped"})
-        if report:
-            write_report(out)
-    return result
+    return _run(job, Folder(out), view or View(), report=report, stop=stop or threading.Event())
 
 
 def run_training(job: JobFile, out: Path, view: View, stop: threading.Event | None = None) -> Result:
@@ -105,15 +84,7 @@ def run_training(job: JobFile, out: Path, view: View, stop: threading.Event | No
     return run_local(job, out, view=view, report=True, stop=stop)
 
 
-def _run(
-    job: JobFile,
-    folder: Folder,
-    view: View,
-    *,
-    report: bool,
-    on_metrics: Callable[[Iterable[str]], None],
-    stop: threading.Event,
-) -> Result:
+def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: threading.Event) -> Result:
     if wrong := logs.invalid_settings(os.environ) + invalid_variables():
         raise InputError(*wrong)
     check_trainer_installed(job.job.spec.model, job.code)
@@ -155,7 +126,7 @@ def _run(
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
-            run = Run(folder, job, attempt, view, on_metrics, stop, cautions, found)
+            run = Run(folder, job, attempt, view, stop, cautions, found)
             return asyncio.run(run.supervised(before, report=report))
     finally:
         view.close()

@@ -8,7 +8,7 @@ import re
 import signal
 import tempfile
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -86,7 +86,6 @@ class Run:
     job: JobFile
     attempt: Attempt
     view: View
-    on_metrics: Callable[[Iterable[str]], None]
     stop: threading.Event
     cautions: list[str]
     """The warnings that noise or privacy filters may keep the model from learning much."""
@@ -231,7 +230,6 @@ class Run:
                 {site: ports.reserve() for site in plan.sites},
                 {name: ports.reserve() for name in ("aggregator", *(f"gateway-{site}" for site in plan.sites))},
             )
-            self.on_metrics(addresses.metrics.values())
             hub = issue_certificates(self.folder, plan, now)
             write_job_tokens(self.folder, self.job, self.attempt, addresses.aggregator, now)
             self._write(Ending("Running"))

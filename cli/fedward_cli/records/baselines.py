@@ -12,7 +12,7 @@ from fedward_protocol.records import Record
 
 _UNEQUAL_PATIENTS = (
     "Version 0.7 scored these trainings on different patients, so some differences have no interval. "
-    "Repeat the run's command with --baselines to score them on the same patients."
+    "Run `fedward compare` to score them on the same patients."
 )
 
 

@@ -15,7 +15,7 @@ class ComparedScore(Record):
     Attributes:
         variant: the variant's name.
         title: its name in tables and figures.
-        split: "test", "external", or "validation" in a run with `--baselines` that has no test patients.
+        split: "test", "external", or "validation" in the stored baselines of a run without test patients.
         site: the site that the scored patients come from; empty for all sites of the split together.
         metric: the name of the score, such as "dice" or "auc".
         value: the mean of `seeds`.

@@ -217,7 +217,6 @@ class LiveTable(View):
 
     def close(self) -> None:
         self._live.stop()
-        self._curve.clear()  # a run's baselines use the same view
 
     def _latest_scores(self, progress: Progress) -> list[Text]:
         if progress.evaluated_round and progress.value is not None:

@@ -50,7 +50,6 @@ def track(
     say: Callable[[str], None],
     *,
     on_attempt: Callable[[int, bool], None] = lambda *_: None,
-    on_end: Callable[[str | None, int], None] | None = None,
 ) -> bool:
     """Log a run's folder until the run has ended and everything is logged.
 
@@ -60,7 +59,6 @@ def track(
         experiment: The MLflow experiment; defaults to the one in the job's `spec.tracking`.
         say: Called with progress messages.
         on_attempt: Called after each attempt with the last logged round, and whether the attempt succeeded.
-        on_end: Called with the address of MLflow's run and the last logged round.
 
     Returns:
         Whether everything is logged. False if the server stayed unavailable for `PATIENCE_S` after the end of the run.
@@ -88,8 +86,6 @@ def track(
     except MlflowException as error:  # a local store is opened at once, and may be that of another version
         raise InputError(f"{server} cannot be opened: {error.message}") from error
     is_complete = _follow(logger, server, lambda: is_in_use(folder), say, on_attempt)
-    if on_end:
-        on_end(logger.address, logger.logged)
     missing = f"{server} has rounds 1 to {logger.logged}; the rest is missing"
     say(f"logged to {logger.address}" if is_complete else missing)
     return is_complete

@@ -20,7 +20,6 @@ from pydantic import ValidationError
 from fedward_imaging.progress import watched
 from fedward_imaging.training.openmp import limit_spinning
 from fedward_node.trainer.agent import Assignment, take_part
-from fedward_node.trainer.baseline import compare_with_baselines
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_node.trainer.isolation import check_isolation
 from fedward_node.trainer.launch import create_first_model
@@ -90,9 +89,6 @@ def _run(chosen: argparse.Namespace) -> int:
         case "initialise":
             create_first_model(plan, chosen.out, chosen.weights)
             return 0
-        case "baseline":
-            compare_with_baselines(plan, chosen.model, dict(chosen.data), chosen.out)
-            return 0
         case "examples":
             known = {"thresholds": chosen.thresholds} if chosen.thresholds else {}
             if chosen.state and chosen.digest:
@@ -154,9 +150,7 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command", required=True)
 
     take = commands.add_parser("run", help="take part in a job")
-    take.add_argument(
-        "--job-token", "--work-order", type=Path, required=True, help="file that holds the signed job token"
-    )
+    take.add_argument("--job-token", type=Path, required=True, help="file that holds the signed job token")
     take.add_argument("--data", type=Path, required=True, help="the dataset's folder, read only")
     take.add_argument("--state", type=Path, required=True, help="folder for what is resumed after a crash")
     take.add_argument("--gateway", type=_address, required=True, metavar="HOST:PORT")
@@ -166,11 +160,6 @@ def _parser() -> argparse.ArgumentParser:
     first = commands.add_parser("initialise", help="make a job's first model; needs no data")
     first.add_argument("--out", type=Path, required=True, help="the safetensors file to write")
     first.add_argument("--weights", type=Path, help="existing weights to start from (safetensors)")
-
-    compare = commands.add_parser("baseline", help="train without a federation, to compare with")
-    compare.add_argument("--model", type=Path, required=True, help="the job's first model (safetensors)")
-    compare.add_argument("--data", type=_named_folder, action="append", required=True, metavar="NAME=DIR")
-    compare.add_argument("--out", type=Path, required=True, help="the JSON file to write")
 
     show = commands.add_parser("examples", help="write slices of held-out cases with truth and prediction")
     show.add_argument("--model", type=Path, required=True, help="the safetensors file to predict with")
@@ -194,13 +183,6 @@ def _parser() -> argparse.ArgumentParser:
     commands.add_parser("gpu", help="run one convolution on each GPU, and print its name, driver and precision")
     commands.add_parser("isolate", help="wait until network policies apply to this pod")
 
-    for command in (take, first, compare, show):
+    for command in (take, first, show):
         command.add_argument("--plan", type=Path, required=True, help="the resolved plan, JSON")
     return parser
-
-
-def _named_folder(text: str) -> tuple[str, Path]:
-    name, equals, folder = text.partition("=")
-    if not (name and equals and folder):
-        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=DIR")
-    return name, Path(folder)

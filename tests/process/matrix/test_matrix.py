@@ -153,10 +153,9 @@ COMMANDS = {
 }
 WITHOUT_COLUMN = {
     "They write a new dataset.": {"data import", "phantom"},
-    "They read the records of a job.": {"watch", "report", "track", "logs", "describe", "models", "audit"},
+    "They read the records of a job.": {"watch", "report", "track", "models", "audit"},
     "They decide on a job by its plan.": {"review", "approve", "decline"},
-    "They administer a cluster.": {"invite", "revoke", "authority", "doctor", "dump", "sites", "backup"},
-    "They serve the shell.": {"completion", "__complete"},
+    "They administer a cluster.": {"invite", "revoke", "authority", "doctor", "dump"},
 }
 
 ABSENT_HOSPITAL = {
@@ -176,14 +175,14 @@ ABSENT_HOSPITAL = {
     "models": [absent.warns_the_hospital],
 }
 UNAFFECTED_BY_ABSENCE = {
-    "They show the findings and records that a run has stored.": {"compare", "track", "logs", "describe"},
+    "They show the findings and records that a run has stored.": {"compare", "track"},
     "It takes the profile of the training scans from the model's file.": {"predict"},
     "It reads what has left a hospital, whichever model is final.": {"audit"},
     "They precede the training.": {
         *("data check", "data split", "data import", "phantom"),
         *("plan", "review", "approve", "decline"),
     },
-    "They describe no model.": WITHOUT_COLUMN["They administer a cluster."] | WITHOUT_COLUMN["They serve the shell."],
+    "They describe no model.": WITHOUT_COLUMN["They administer a cluster."],
 }
 
 

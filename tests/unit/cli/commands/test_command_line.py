@@ -1,5 +1,7 @@
 """The `fedward` command from the outside: exit codes, messages, and what `--help` imports."""
 
+import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -48,6 +50,39 @@ def test_bad_input_is_explained_on_stderr(arguments, code, message, tmp_path, mo
 
     output = capsys.readouterr()
     assert (output.out, message in output.err) == ("", True), output.err
+
+
+@pytest.mark.parametrize(
+    ("typed", "word"),
+    [
+        *((f"{name} job", name) for name in ("logs", "describe", "sites", "backup", "completion")),
+        ("doctor hub", "hub"),
+        ("doctor site --gpu", "site"),
+        ("run train.py --baselines", "--baselines"),
+        ("run train.py --metrics", "--metrics"),
+        ("run train.py --output json", "--output"),
+        *((f"{name} job -o json", "-o") for name in ("run", "plan", "watch", "report", "track", "approve")),
+        ("audit verify . -o json", "-o"),
+    ],
+)
+def test_an_unknown_command_or_option_is_refused_by_name(typed, word, command):
+    refusal = command(*typed.split(), code=2).err
+    assert re.search(rf"(No such (command|option)|unexpected extra argument\S*):? ['(]?{word}\b", refusal), refusal
+
+
+@pytest.mark.parametrize("typed", ["--context hub doctor", "doctor --context hub", "doctor --context=hub"])
+def test_the_context_may_stand_before_or_after_the_command(typed, tmp_path):
+    (tmp_path / "kubectl").write_text(f'#!/bin/sh\necho "$@" > {tmp_path}/arguments\nexit 1\n')
+    (tmp_path / "kubectl").chmod(0o755)
+
+    subprocess.run([sys.executable, "-m", "fedward_cli.main", *typed.split()], env=os.environ | {"PATH": str(tmp_path)})
+
+    assert "--context hub" in (tmp_path / "arguments").read_text()
+
+
+def test_a_finished_run_is_watched_from_its_folder(tmp_path, command):
+    shown = command("watch", runs.write(tmp_path, runs.result(), runs.records())).out
+    assert "Completed, round 6/6" in shown
 
 
 def test_a_plan_is_printed_as_yaml(documents, monkeypatch, capsys):

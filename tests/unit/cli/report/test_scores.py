@@ -1,7 +1,6 @@
 """From an aggregator's history to result, summary, report, tables, model card and comparison."""
 
 import csv
-import json
 
 import numpy as np
 import pytest
@@ -408,8 +407,6 @@ def test_runs_are_compared(tmp_path):
     assert "different sites or numbers of cases" in text
     assert "0.775 to 0.825" in (tmp_path / "comparison.html").read_text()
     assert len({row["run"] for row in read_csv(tmp_path / "comparison.csv")}) == 3
-    document = json.loads(CliRunner().invoke(app, [*arguments, "--output", "json"]).stdout)
-    assert document["scores"]["b/run"][0]["value"] == pytest.approx(0.7)
     for other, message in ((first, "given twice"), (tmp_path, "has no result.json")):
         with pytest.raises(InputError, match=message):
             compare_runs([first, other])
