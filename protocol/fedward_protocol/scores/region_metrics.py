@@ -87,17 +87,17 @@ def revealing_metrics(
     counts: Mapping[str, int],
     withheld: Collection[str],
     without_count: Collection[str],
-    keep: str,
     fixed: Collection[str] = (),
     with_small_remainder: Collection[str] = (),
 ) -> set[str]:
     """Return the metrics that a site must also withhold, because the hub could compute a withheld number from them.
 
+    The choice never depends on the job's metric. Otherwise two jobs would release what neither may release alone.
+
     Args:
         counts: the number of cases behind each metric of an evaluation.
         withheld: the metrics that are withheld already, because they describe too few patients.
         without_count: the metrics that may leave only without their number of cases.
-        keep: the metric that selects the model; another one is withheld instead where that suffices.
         fixed: the metrics that describe nobody, such as those of false positives only. Withholding one hides nothing.
         with_small_remainder: the means that describe too few patients once all their regions are subtracted.
     """
@@ -112,11 +112,12 @@ def revealing_metrics(
         are_mixed = hidden == regions and len(regions) > 1
         if (hidden or measure in with_small_remainder) and not are_mixed:
             # The mean over all regions minus the other regions would be the hidden ones, or the small remainder.
-            others = sorted(regions - hidden - {keep, *fixed}, key=lambda name: (counts[name], name))
+            others = sorted(regions - hidden - set(fixed), key=lambda name: (counts[name], name))
             found.add(others[0] if others else measure)
         elif not hidden and len(regions) > 1 and (padded := regions.intersection(without_count)):
             # The mean over all regions weights each by its true count, which one division would give.
-            found.add(measure if measure != keep else _second_region(regions, padded, counts))
+            # The mean Dice stays, because it selects the model by default.
+            found.add(measure if measure != "dice" else _second_region(regions, padded, counts))
     if any(name in AUXILIARY or name.startswith("dice_") for name in (*withheld, *without_count)):
         # Their means are simple fractions, whose denominators show the numbers of cases and of a case's regions.
         found |= counts.keys() & AUXILIARY

@@ -85,7 +85,7 @@ def release(
     other_means = {name: mean for name, mean in leaving.metrics.items() if name not in clinical}
     other_moments = {name: each for name, each in given.moments.items() if name not in clinical}
     padded = _counts_with_small_complement(other_means, other_moments, min_cases)
-    withheld = _withheld_means(received, leaving, other_moments, padded, min_cases, plan.evaluation.metric)
+    withheld = _withheld_means(received, leaving, other_moments, padded, min_cases)
     if _has_withheld_class(given.histograms, histograms):
         # Every mean includes that class: the accuracy of a model that always predicts it is its size.
         withheld = set(leaving.metrics)
@@ -174,7 +174,6 @@ def _withheld_means(
     moments: Mapping[str, Moments],
     padded: Collection[str],
     min_cases: int,
-    keep: str,
 ) -> set[str]:
     """Return the metrics that describe too few patients, and those from which the hub could compute them."""
     described = described_by_metric(received.summaries)
@@ -185,7 +184,7 @@ def _withheld_means(
     fixed = {name for name, patients in described.items() if not patients}
     sizes = received.summaries.group_sizes
     with_small_remainder = {name for name, each in sizes.items() if is_small_group(each.beyond_regions, min_cases)}
-    return withheld | revealing_metrics(counts, withheld, padded, keep, fixed, with_small_remainder)
+    return withheld | revealing_metrics(counts, withheld, padded, fixed, with_small_remainder)
 
 
 def _has_withheld_class(given: Mapping[str, Histogram], released: Mapping[str, Histogram]) -> bool:

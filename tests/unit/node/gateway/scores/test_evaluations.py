@@ -90,7 +90,9 @@ BRATS = {"dice": 20, "dice_wt": 20, "dice_tc": 20, "dice_et": 20, "hd95": 20, "h
     ("counts", "metric", "names"),
     [
         ({"dice": 20, "dice_a": 20, "dice_b": 9, "dice_c": 2}, "dice", {"dice", "dice_a"}),
-        ({"dice": 20, "dice_a": 20, "dice_b": 2}, "dice_a", {"dice_a"}),
+        # Two jobs with different metrics would otherwise release both, and their difference is dice_b.
+        ({"dice": 20, "dice_a": 20, "dice_b": 2}, "dice", {"dice"}),
+        ({"dice": 20, "dice_a": 20, "dice_b": 2}, "dice_a", {"dice"}),
         ({"dice": 20, "dice_a": 20, "dice_b": 9}, "dice", {"dice", "dice_a", "dice_b"}),
         ({"dice": 20, "too_large": 19}, "dice", {"dice"}),
         # A mean of 5 / 18 shows its count, and a half shows that a patient has the rare region too.
@@ -108,6 +110,16 @@ async def test_a_rare_region_does_not_follow_from_the_other_scores(site, counts,
     moments = {name: summarise([0.5] * count) for name, count in counts.items()}
     left = await leaving(site, Summaries(moments), asked=False, test=False, means=means, min_cases=5)
     assert set(left.metrics) == set(left.summaries.moments) == names
+
+
+@pytest.mark.parametrize("metric", ["dice", "dice_a", "hd95"])
+async def test_the_jobs_metric_does_not_decide_which_score_hides_a_count(site, metric):
+    site.plan = site.plan.model_copy(update={"evaluation": Evaluation(metric=metric)})
+    counts = {"dice": 20, "dice_a": 20, "dice_b": 19, "hd95": 20, "hd95_a": 20, "hd95_b": 19}
+    means = {name: pb.MeanMetric(sum=count / 2, count=count) for name, count in counts.items()}
+    moments = {name: summarise([0.5] * count) for name, count in counts.items()}
+    left = await leaving(site, Summaries(moments), asked=False, test=False, means=means, min_cases=5)
+    assert counts.keys() - left.metrics.keys() == {"dice_a", "hd95"}
 
 
 async def test_a_policy_caps_metrics_and_withholds_summaries(study):
