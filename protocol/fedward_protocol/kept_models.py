@@ -11,9 +11,6 @@ from fedward_protocol.files import write_file
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Frozen, JobIdentity, Name
 
-DEFAULT_KEEP = 10
-"""Models that a site keeps unless its policy sets another number."""
-
 RECEIPT = "receipt.json"
 PLAN = "plan.json"
 MODEL = "model.safetensors"

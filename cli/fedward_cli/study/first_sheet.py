@@ -14,7 +14,6 @@ from fedward_cli.study.subject import Subject
 from fedward_operator.site.record_claims import allows_claims
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUT_FILE
-from fedward_protocol.kept_models import DEFAULT_KEEP
 from fedward_protocol.plan import Study
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import shared_noise
@@ -254,7 +253,8 @@ def _kept_here(subject: Subject, account: Account) -> Iterator[str]:
     holders = "the computers of staff who open the data with Fedward"
     holders += ", and in the storage for the daily check of large datasets" if allows_claims(policy) else ""
     yield f"After the job, unnamed thumbnails of scans remain on {holders}."
-    if models := DEFAULT_KEEP if policy.keep_models is None else policy.keep_models:
+    if policy.keep_models is None:
+        yield "Your hospital keeps every trained model, unless your policy sets a number (keepModels)."
+    elif models := policy.keep_models:
         yield f"Your hospital keeps each research team's {models} latest trained model{'s' * (models > 1)}."
     yield "The audit log of what was sent and a pseudonymised list of participants are kept permanently."
-    yield "Erasure requires Fedward 0.5 or later (thumbnails: 0.8)."

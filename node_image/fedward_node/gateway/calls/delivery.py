@@ -29,7 +29,6 @@ from fedward_protocol.files import refusing_when_full
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.kept_models import (
     CASES,
-    DEFAULT_KEEP,
     GRID,
     LABELS,
     LOCAL,
@@ -96,15 +95,14 @@ class Deliveries:
 
         The list is empty if the site keeps no models, or if storing raises an error.
         """
-        keep = DEFAULT_KEEP if token.keep_models is None else token.keep_models
-        if not keep or not finish.model.nbytes:
+        if token.keep_models == 0 or not finish.model.nbytes:
             return []
         async with self._writers[token.plan_digest]:
             try:
                 receipt = await self._open(token, plan, finish)
                 if MODEL not in receipt.files:
-                    await self._take_model(token, receipt, keep)
-                await self._remove_surplus(token, keep)
+                    await self._take_model(token, receipt)
+                await self._remove_surplus(token)
             except (RefusedError, OSError) as error:
                 _log.error("the job's model cannot be stored: %s", error)
                 return []
@@ -143,10 +141,10 @@ class Deliveries:
             raise
         return receipt
 
-    async def _take_model(self, token: JobToken, receipt: Receipt, keep: int) -> None:
+    async def _take_model(self, token: JobToken, receipt: Receipt) -> None:
         """Download and store the final model, or write the reason for the failure into its record, `receipt`."""
         draft = self._store.draft(receipt, MODEL)
-        displaced = self._store.surplus(receipt.with_file(MODEL, receipt.model), keep)
+        displaced = self._store.surplus(receipt.with_file(MODEL, receipt.model), token.keep_models)
         try:
             with refusing_when_full():
                 self._store.check_room(receipt.model.nbytes - _nbytes(draft), displaced)
@@ -245,13 +243,15 @@ class Deliveries:
         # Not in a thread, which would outlive a cancelled call and its lock.
         self._store.commit(receipt, name, file)
 
-    async def _remove_surplus(self, token: JobToken, keep: int) -> None:
+    async def _remove_surplus(self, token: JobToken) -> None:
         newest = self._store.find(token.plan_digest)
-        for old in self._store.surplus(newest, keep) if newest else ():
+        for old in self._store.surplus(newest, token.keep_models) if newest else ():
             if self._writers[old.plan_digest].locked():
                 continue  # two jobs that end together must not remove each other
             job = f"{old.job.namespace}/{old.job.name}"
-            await self._audit.write("model_removed", token, removed_job=job, digest=old.model.sha256, keep=keep)
+            await self._audit.write(
+                "model_removed", token, removed_job=job, digest=old.model.sha256, keep=token.keep_models
+            )
             await asyncio.to_thread(self._store.remove, old)
 
 

@@ -85,12 +85,15 @@ class ModelStore:
             self.update(receipt.model_copy(update={"files": others}))
             path.unlink(missing_ok=True)
 
-    def surplus(self, newest: Receipt, keep: int) -> list[Receipt]:
+    def surplus(self, newest: Receipt, keep: int | None) -> list[Receipt]:
         """Return the records of the older jobs to delete, so that `keep` jobs remain, including `newest`.
 
         Each namespace at the hub is counted separately, so that one team's jobs never displace another's models. So
-        are jobs with and without a weights file, so that a failed delivery never displaces a model.
+        are jobs with and without a weights file, so that a failed delivery never displaces a model. If `keep` is
+        None, no job is deleted, because its local layers exist nowhere else.
         """
+        if keep is None:
+            return []
         others = [each for each in list_models(self._root).models if each.plan_digest != newest.plan_digest]
         of_team = [each for each in others if each.job.namespace == newest.job.namespace]
         alike = [each for each in of_team if (MODEL in each.files) == (MODEL in newest.files)]
@@ -119,7 +122,8 @@ class ModelStore:
         allowed = shutil.disk_usage(self._root.parent).total // 2
         if needed > allowed:
             detail = f"models would take {needed} bytes and may take {allowed}, half of the gateway's state volume"
-            raise RefusedError(Reason.STORAGE_FULL, f"{detail}; enlarge it, or lower keepModels in the policy")
+            remedy = "enlarge it, or let keepModels in the policy delete older models"
+            raise RefusedError(Reason.STORAGE_FULL, f"{detail}; {remedy}")
         self.check_reserve(nbytes)
 
     def check_reserve(self, nbytes: int) -> None:

@@ -107,6 +107,13 @@ async def test_the_policy_sets_how_many_are_kept(site, hub):
     assert len(hub.fetches) == 3
 
 
+async def test_no_model_is_deleted_unless_the_policy_sets_a_number(site):
+    for number in range(11):
+        await complete(site, f"uid-{number:04}")
+    assert len(receipts(site)) == 11
+    assert not site.audit.of("model_removed")
+
+
 async def test_the_jobs_of_one_namespace_displace_no_model_of_another(site):
     await complete(site, "uid-heart", keep_models=1)
     (first,) = receipts(site)
