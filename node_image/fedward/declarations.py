@@ -16,9 +16,6 @@ from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.opt_out_matching import Matches
 from fedward_protocol.reasons import RefusedError
 
-_MAX_FILES = 32
-"""The longest list in a program's case that is searched for paths. A longer list holds values, not files."""
-
 
 @dataclass(frozen=True, slots=True)
 class Declared:
@@ -28,6 +25,7 @@ class Declared:
         has_patient: The hospital has named the case's patient. Otherwise `patient` is just the case's name.
         part: The split, such as "training", to which the hospital has assigned the case; None if the job chooses.
         is_excluded: The case is set aside, or an opt-out excludes its patient.
+        may_have_opted_out: The dataset has opt-outs, and declares only the patients of other cases.
         refusal: The error for a program that lists the case, if a file that Fedward does not read holds it out.
         aliases: The other names of the case and its patient, which an opt-out can use.
         scans: Those of the `files` that are no masks.
@@ -42,6 +40,7 @@ class Declared:
     refusal: RefusedError | None = None
     aliases: tuple[str, ...] = ()
     scans: tuple[Path, ...] = ()
+    may_have_opted_out: bool = False
 
 
 class Declarations:
@@ -74,16 +73,16 @@ class Declarations:
         paths = [path for path in paths_in(case) if path and "\0" not in path] if self.cases else []
         for index in (self._by_file, self._by_folder):
             if found := [entry for path in paths if (entry := self._look_up(index, path))]:
-                return _unless_refused(_strictest(found))
-        return _unless_refused(self._by_name.get(case)) if isinstance(case, str) else None
+                return _enforced(_strictest(found))
+        return _enforced(self._by_name.get(case)) if isinstance(case, str) else None
 
     def find_patient(self, name: str) -> Declared | None:
         """Return the hospital's entry for the patient called `name`, or else for the case of that name; or None."""
-        return _unless_refused(self._by_patient.get(name) or self._by_name.get(name))
+        return _enforced(self._by_patient.get(name) or self._by_name.get(name))
 
     def restricts_cases(self) -> bool:
         """Return whether the hospital has excluded any case, or assigned one to a split."""
-        return any(case.is_excluded or case.part or case.refusal for case in self.cases)
+        return any(case.is_excluded or case.may_have_opted_out or case.part or case.refusal for case in self.cases)
 
     def _look_up(self, index: Mapping[str, Declared], path: str) -> Declared | None:
         return index.get(os.path.realpath(self.root / path)) or index.get(os.path.realpath(path)) or index.get(path)
@@ -95,14 +94,16 @@ def paths_in(case: object) -> Iterator[str]:
         case = list(case.values())
     if isinstance(case, str | os.PathLike):
         yield os.fspath(case)
-    elif isinstance(case, list | tuple) and len(case) <= _MAX_FILES:
+    elif isinstance(case, list | tuple):
         for part in case:
             yield from paths_in(part)
 
 
-def _unless_refused(case: Declared | None) -> Declared | None:
+def _enforced(case: Declared | None) -> Declared | None:
     if case and case.refusal:
         raise case.refusal
+    if case and case.may_have_opted_out:
+        return replace(case, is_excluded=True)
     return case
 
 
@@ -128,4 +129,7 @@ def _strictest(cases: Sequence[Declared]) -> Declared:
     has_one_part = all(case.part == first.part for case in cases)
     is_excluded = any(case.is_excluded for case in cases)
     refusal = next(filter(None, (case.refusal for case in cases)), None)
-    return replace(first, refusal=refusal, part=first.part if has_one_part else "unused", is_excluded=is_excluded)
+    # In a layout that only the program knows, a mask counts as a further scan, for which nobody declares a patient.
+    may_have_opted_out = all(case.may_have_opted_out for case in cases)
+    part = first.part if has_one_part else "unused"
+    return replace(first, refusal=refusal, part=part, is_excluded=is_excluded, may_have_opted_out=may_have_opted_out)

@@ -87,9 +87,11 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
 def notices_for_program(dataset: Dataset) -> list[Notice]:
     """Return the warnings about the declarations that are not read, and about the scans that their gaps leave out."""
     notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
-    if not dataset.selection.data.is_unlabelled:
-        return notices
-    left_out = [declared.case.name for declared in dataset.declared() if declared.exclusion is Exclusion.NO_PATIENT]
+    declared = dataset.declared()
+    if dataset.selection.data.is_unlabelled:
+        left_out = [each.case.name for each in declared if each.exclusion is Exclusion.NO_PATIENT]
+    else:
+        left_out = [each.case.name for each in declared if each.may_have_opted_out]
     return with_left_out_notice(notices, left_out)
 
 

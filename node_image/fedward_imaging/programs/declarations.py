@@ -131,6 +131,7 @@ def _declared(found: DeclaredCase, data: Data) -> Declared:
         has_patient=bool(case.patient) or caseless(found.patient) != caseless(case.name),
         part=None if found.split is None else cast("Part", found.split or "unused"),
         is_excluded=found.exclusion in exclusions,
+        may_have_opted_out=found.may_have_opted_out,
         files=case.files,
         aliases=tuple(filter(None, (case.patient, case.table_patient, *case.aliases))),
         scans=case.image_files,

@@ -3,7 +3,6 @@
 import csv
 import functools
 import json
-import shutil
 from collections import defaultdict
 from pathlib import Path
 
@@ -87,14 +86,6 @@ def program(root, _):
 
 def program_without_labels(root, _):
     return _program_cases(root, regions=None, format="unlabelled")
-
-
-def program_without_labels_or_patients(root, out):
-    copy = shutil.copytree(root, out / "copy")
-    description = json.loads((copy / "dataset.json").read_text())
-    del description["patients"]
-    (copy / "dataset.json").write_text(json.dumps(description))
-    return program_without_labels(copy, out)
 
 
 def _program_cases(root, **data):
@@ -238,5 +229,5 @@ def _by_case(notes):
     by_case = defaultdict(str)
     for note, cases in notes:
         for case in cases:
-            by_case[Path(case).stem] += f"{note} "
+            by_case[Path(case).name.removesuffix(".nii")] += f"{note} "
     return dict(by_case)

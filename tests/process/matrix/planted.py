@@ -1,6 +1,5 @@
 """One small dataset with a planted case for each rule, and the record of what a path has done with its cases."""
 
-import json
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -10,7 +9,8 @@ OPTED_OUT = "ada"
 COPIED, COPY = "ben", "benno"
 RESEMBLED, NEAR_DUPLICATE = "cleo", "carl"
 LISTED = "dora"
-FIRST_VISIT, SECOND_VISIT = "emil", "edda"
+FIRST_VISIT, SECOND_VISIT = "P100_png.rf.0000000000000001", "P100_png.rf.0000000000000002"
+"""Roboflow's names join them. If the patients of only these were declared, the opt-out would leave out all others."""
 WITHOUT_GEOMETRY = "finn"
 WITHOUT_MASK = "greta"
 SOUND = ("hugo", "iris", "jonas", "karla")
@@ -43,19 +43,15 @@ def write_dataset(root, *, has_repeats=True):
     """Write the dataset. Without `has_repeats`, it still lacks the copy, the near-duplicate and the second visit."""
     scans = {name: scan_of(number) for number, name in enumerate(ORIGINALS)}
     classes = {name: ("benign", "malignant")[number % 2] for number, name in enumerate(ORIGINALS)}
-    patients = {FIRST_VISIT: "P100"}
     if has_repeats:
         scans[COPY] = scans[COPIED]
         scans[NEAR_DUPLICATE] = scan_of(ORIGINALS.index(RESEMBLED), is_brighter=True)
         scans[SECOND_VISIT] = scan_of(len(ORIGINALS))
         classes |= {COPY: classes[COPIED], NEAR_DUPLICATE: classes[RESEMBLED], SECOND_VISIT: classes[FIRST_VISIT]}
-        patients[SECOND_VISIT] = "P100"
     write_scans(root, scans, {"test": [LISTED]})
     write_scans(root, {WITHOUT_GEOMETRY: scans[WITHOUT_GEOMETRY]}, affine=np.eye(4))
     (root / f"masks/{WITHOUT_MASK}.nii").unlink()
     (root / "opt-out.txt").write_text(OPTED_OUT)
     rows = [f"images/{name}.nii,{diagnosis}" for name, diagnosis in classes.items()]
     (root / "labels.csv").write_text("\n".join(["image,diagnosis", *rows]))
-    description = json.loads((root / "dataset.json").read_text())
-    (root / "dataset.json").write_text(json.dumps(description | {"patients": patients}))
     return root

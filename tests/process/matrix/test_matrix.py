@@ -114,10 +114,7 @@ MATRIX = {
     "classification": TRAINING | {"missing mask": [used]},
     "lesions": TRAINING | {"missing mask": [unused, noted("LesionAbsent")]},
     "program": PLACEMENT,
-    # The dataset has an opt-out and names one patient, so every other scan may belong to whoever has opted out.
-    "program_without_labels": {rule: [unused] for rule in ROWS} | {"second visit": [with_original]},
-    "program_without_labels_or_patients": PLACEMENT
-    | {"missing mask": [used], "second visit": "Without declared patients, nothing links the visits."},
+    "program_without_labels": PLACEMENT | {"missing mask": [used]},
     "program_with_own_list": OWN_LIST,
     # A bundle has no test of its own, and folds divide only the other patients.
     "bundle": OWN_LIST | {"listed test case": [unused]},
@@ -141,7 +138,7 @@ MATRIX = {
 }
 
 JOBS = ["segmentation", "classification", "lesions", "bundle", "continuation"]
-JOBS += ["program", "program_without_labels", "program_without_labels_or_patients", "program_with_own_list"]
+JOBS += ["program", "program_without_labels", "program_with_own_list"]
 COMMANDS = {
     "data check": ["data_check", "lesion_check"],
     "data split": ["data_split"],

@@ -1,14 +1,15 @@
-"""Leave out the scans of an unlabelled job that may belong to a patient who must not be used.
+"""Leave out the scans that may belong to a patient who must not be used, because the dataset omits their patient.
 
-A job with labels uses only the labelled scans, for which a hospital declares the patients. An unlabelled job reads all
-others too. A patient is never guessed from such a scan's name, because many names show none.
+Opt-outs have this effect on every job. Exclusions and test patients have it only on an unlabelled job, which also reads
+scans that the hospital has not prepared for training. A patient is never guessed from such a scan's name, because many
+names show none.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedward_imaging.datasets.cases import TEST, Folder, Notice, Unused, notice_about
+from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice, Unused, notice_about
 from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_imaging.datasets.splits.set_aside import has_set_aside
 from fedward_protocol.datasets.notices import NoticeCode
@@ -25,17 +26,23 @@ def without_known_patient(folder: Folder, *, has_opt_outs: bool) -> frozenset[st
         folder: The dataset.
         has_opt_outs: The hospital lists opt-outs, even if they fit no case.
     """
-    if not folder.ignores_labels:
+    if not (has_opt_outs or (folder.ignores_labels and _holds_out_cases(folder))):
         return frozenset()
-    has_tests = bool(folder.test_cases) or any(case.side == TEST for case in folder.cases)
-    has_exclusions = has_set_aside(folder) or Unused.EXCLUDED in folder.unused.values()
-    if not (has_opt_outs or has_exclusions or has_tests):
-        return frozenset()
-    unknown = frozenset(case.name for case in folder.cases if not has_declared_patient(case, folder, _OF_HOSPITAL))
+    unknown = frozenset(case.name for case in folder.cases if not _has_patient(case, folder))
     if len(unknown) == len(folder.cases):
         # The hospital declares no patients, so its lists name scans.
         return frozenset()
     return unknown
+
+
+def _holds_out_cases(folder: Folder) -> bool:
+    has_tests = bool(folder.test_cases) or any(case.side == TEST for case in folder.cases)
+    return has_tests or has_set_aside(folder) or Unused.EXCLUDED in folder.unused.values()
+
+
+def _has_patient(case: Case, folder: Folder) -> bool:
+    # A table that only joins patients leaves a patient with one scan under the name of that scan.
+    return bool(case.table_patient) or has_declared_patient(case, folder, _OF_HOSPITAL)
 
 
 def with_left_out_notice(notices: Sequence[Notice], left_out: Sequence[str]) -> list[Notice]:
@@ -48,7 +55,7 @@ def with_left_out_notice(notices: Sequence[Notice], left_out: Sequence[str]) -> 
             kept.append(notice)
     message = "scans without a declared patient are left out, because they may show an excluded or a test patient"
     remedy = (
-        'To use them, declare their patients: give each scan a row in the table, or set "patients" or '
+        'To use them, declare their patients: give each scan a row with its patient in the table, or set "patients" or '
         '"patientPattern" in dataset.json.'
     )
     return [*kept, *notice_about(left_out, NoticeCode.PATIENT_UNKNOWN, message, remedy)]

@@ -5,6 +5,8 @@ from __future__ import annotations
 import datetime
 import warnings
 import zipfile
+from bisect import bisect_right
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +14,8 @@ from fedward_imaging.datasets.json_files import MOST_BYTES
 
 MOST_UNPACKED_BYTES = 8 * MOST_BYTES
 """The largest unpacked size of a workbook. Its XML takes about eight times the space of CSV."""
+MAX_CELLS = 20_000_000
+"""The most cells of a workbook. Each row with a value counts as wide as the widest row of its sheet."""
 
 Sheet = list[tuple[int, list[str]]]
 """The rows that are not empty, each with its number."""
@@ -27,7 +31,10 @@ class WorkbookError(Exception):
 
 
 def read_sheets(path: Path) -> list[Sheet]:
-    """Return the visible sheets. A formula gives the value that it had when the file was saved."""
+    """Return the visible sheets.
+
+    A formula gives the value that it had when the file was saved. A merged cell gives its value to all of its rows.
+    """
     return list(read_titled_sheets(path).values())
 
 
@@ -45,7 +52,7 @@ def read_titled_sheets(path: Path) -> dict[str, Sheet]:
         with warnings.catch_warnings(), path.open("rb") as stream:
             warnings.simplefilter("ignore")  # about styles and extensions
             workbook = openpyxl.load_workbook(stream, read_only=True, data_only=True, keep_links=False)
-            return {sheet.title: _rows(sheet) for sheet in workbook.worksheets if sheet.sheet_state == "visible"}
+            return _visible_sheets(workbook)
     except WorkbookError:
         raise
     except Exception as error:  # a damaged file makes the library raise anything
@@ -53,22 +60,69 @@ def read_titled_sheets(path: Path) -> dict[str, Sheet]:
         raise WorkbookError(cause, "save the sheet as CSV") from error
 
 
-def _rows(sheet: Any) -> Sheet:
-    sheet.reset_dimensions()  # some programs declare too few rows
-    rows = ((number, _texts(cells)) for number, cells in enumerate(sheet.iter_rows(values_only=True), 1))
-    return [(number, cells) for number, cells in rows if any(cells)]
+def _visible_sheets(workbook: Any) -> dict[str, Sheet]:
+    sheets = {}
+    cells_left = MAX_CELLS
+    for sheet in workbook.worksheets:
+        if sheet.sheet_state == "visible":
+            rows = sheets[sheet.title] = _rows(sheet, cells_left)
+            cells_left -= len(rows) * max((len(cells) for _, cells in rows), default=0)
+    return sheets
 
 
-def _texts(cells: tuple[object, ...]) -> list[str]:
-    """Return a row up to its last value. One formatted cell can add 16,000 empty ones to it."""
-    left = len(cells) - cells.count(None)
-    texts = []
-    for cell in cells:
-        if not left:
-            break
-        texts.append(_text(cell))
-        left -= cell is not None
-    return texts
+def _rows(sheet: Any, max_cells: int) -> Sheet:
+    # The public reader hides merged cells, and yields every empty row and cell up to the last one that has a format.
+    from openpyxl.worksheet._reader import WorkSheetParser
+
+    book = sheet.parent
+    rows: dict[int, list[str]] = {}
+    width = 0
+    with sheet._get_source() as source:
+        parser = WorkSheetParser(
+            source,
+            sheet._shared_strings,
+            data_only=True,
+            epoch=book.epoch,
+            date_formats=book._date_formats,
+            timedelta_formats=book._timedelta_formats,
+        )
+        for number, cells in parser.parse():
+            texts = {cell["column"]: text for cell in cells if (text := _text(cell["value"]))}
+            if not texts:
+                continue
+            width = max(width, *texts)
+            if (len(rows) + 1) * width > max_cells:
+                raise WorkbookError(
+                    f"has more than {MAX_CELLS:,} cells", "delete stray cells, or save the sheet as CSV"
+                )
+            rows[number] = [texts.get(column, "") for column in range(1, max(texts) + 1)]
+    if parser.merged_cells:
+        _fill_merged(rows, parser.merged_cells.mergeCell)
+    return sorted(rows.items())
+
+
+def _fill_merged(rows: dict[int, list[str]], areas: Iterable[Any]) -> None:
+    """Repeat the value of each merged area in its further rows that have any value.
+
+    Its further columns stay empty, so that a title above a table does not look like a header.
+    """
+    numbers = sorted(rows)
+    last_filled: dict[int, int] = {}
+    for area in sorted(areas, key=lambda area: area.min_row):
+        column = area.min_col - 1
+        first = rows.get(area.min_row, [])
+        if column >= len(first) or not first[column]:
+            continue
+        if area.min_row <= last_filled.get(column, 0) < area.max_row:
+            raise WorkbookError(f"has merged cells that overlap in row {area.min_row}", "unmerge them")
+        if area.max_row <= last_filled.get(column, 0):
+            # Some programs list an area twice.
+            continue
+        last_filled[column] = area.max_row
+        for number in numbers[bisect_right(numbers, area.min_row) : bisect_right(numbers, area.max_row)]:
+            cells = rows[number]
+            cells += [""] * (column + 1 - len(cells))
+            cells[column] = first[column]
 
 
 def _text(value: object) -> str:

@@ -163,6 +163,16 @@ def test_every_path_has_the_declared_cases_in_the_declared_splits(root, path):
     assert path(root) == {split: EXPECTED[split] for split in PATHS[path]}
 
 
+@pytest.mark.torch
+@pytest.mark.parametrize("path", [path for path in PATHS if path is not repeated_import])
+def test_with_opt_outs_no_path_uses_a_scan_whose_patient_is_missing(root, path):
+    description = json.loads((root / "dataset.json").read_text())
+    del description["patientPattern"]
+    description["patients"] = {name: name[:2] for name in CASES if name not in ("P1_b", "P6_b")}
+    (root / "dataset.json").write_text(json.dumps(description))
+    assert path(root) == {split: EXPECTED[split] - {"P6_b"} for split in PATHS[path]}
+
+
 def test_the_inspection_counts_what_the_check_counts_and_reads_no_excluded_case(root):
     for name in (*OPTED_OUT, SET_ASIDE):
         (root / f"images/{name}.nii.gz").write_bytes(b"damaged")

@@ -69,7 +69,7 @@ def test_a_table_of_cases_joins_patients(tmp_path):
         ("XXYYZZ", "ABCDEF", "A", [0, 1], True),
         ("XXYYZZ", "AA", "A", [0, 1], True),
         ("", "ABCDEF", "A", [0], True),
-        ("", "AB", "A", [0], True),
+        ("", "AB", "A", [0, 2, 3, 4, 5], True),
         ("UVWXYZ", "AABBCC", "A", [0, 1], True),
         ("UVWXYZ", "AABBCC", "V", [0, 1], True),
         ("112233", "223311", "patient\n2", [0, 1, 2, 3], False),
