@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import sys
 import warnings
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from pathlib import Path
 from pkgutil import resolve_name
 from types import SimpleNamespace
@@ -21,7 +21,7 @@ import nibabel
 import numpy as np
 import torch
 from numpy.typing import NDArray
-from PIL import Image, ImageOps
+from PIL import Image, ImageOps, TiffImagePlugin
 from safetensors.torch import load_file
 
 from fedward_imaging.arrays import Floats
@@ -34,6 +34,7 @@ from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork,
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets.voxels.lesion_box import largest_lesion
 from fedward_imaging.io.grids import Grid, coincide, nifti_affine
+from fedward_imaging.io.palettes import mask_numbers, palette_of
 from fedward_imaging.training.dinov2 import is_published
 from fedward_protocol.decision import predicted_class
 
@@ -157,11 +158,11 @@ class Classifier:
 
 
 def _read_scan(
-    files: list[Path], colours: list[int | None], *, as_indices: bool = False
+    files: list[Path], colours: list[int | None], *, labels: Container[int] | None = None
 ) -> tuple[NDArray[np.float32], Grid]:
     """Return a scan (channels, X, Y, Z) and its grid. `colours` has each channel's position in a colour image.
 
-    With `as_indices`, a 2D image with a palette gives its stored numbers instead of their colours.
+    For a mask, `labels` has the values that it may hold, and a 2D image gives its numbers instead of their colours.
     """
     if len(files) not in (1, len(colours)):
         raise ValueError(f"the model takes {len(colours)} channels; give one file with all of them, or one for each")
@@ -172,7 +173,7 @@ def _read_scan(
             values, grid = _read_nifti(file)
         else:
             own = colours if len(files) == 1 else colours[number : number + 1]
-            values, grid = _read_picture(file, own, as_indices=as_indices)
+            values, grid = _read_picture(file, own, labels=labels)
         channels += list(np.moveaxis(grid.to_ras(values), 3, 0))
         grids.append(grid)
     if len(channels) != len(colours):
@@ -185,7 +186,7 @@ def _read_scan(
 
 def _read_lesion(file: Path, values: Sequence[int], grid: Grid, shape: tuple[int, ...]) -> tuple[slice, ...]:
     """Return the box of the largest lesion in a mask, which must have the `grid` and the `shape` of its scan."""
-    (labels,), own = _read_scan([file], [None], as_indices=bool(values))
+    (labels,), own = _read_scan([file], [None], labels={0, *values} if values else range(256))
     if labels.shape != shape or not coincide(own.ras_affine, grid.ras_affine, shape):
         raise ValueError(f"{file} does not lie on the grid of its scan; resample it")
     if not values and len(np.unique(labels[labels != 0])) > 1:
@@ -205,20 +206,34 @@ def _read_nifti(file: Path) -> tuple[NDArray[Any], Grid]:
     return loaded.get_fdata(dtype=np.float32).reshape(*shape, -1), Grid(shape, affine)
 
 
-def _read_picture(file: Path, colours: list[int | None], *, as_indices: bool = False) -> tuple[NDArray[Any], Grid]:
+def _read_picture(
+    file: Path, colours: list[int | None], *, labels: Container[int] | None = None
+) -> tuple[NDArray[Any], Grid]:
     with file.open("rb") as stream, Image.open(stream) as opened:
-        is_grey = len(opened.getbands()) == 1 and (as_indices or opened.mode not in ("P", "1"))
+        is_grey = len(opened.getbands()) == 1 and (labels is not None or opened.mode not in ("P", "1"))
         if getattr(opened, "n_frames", 1) > 1 and opened.format != "MPO":
             raise ValueError(f"{file} has several frames; save a volume as NIfTI")
         if not is_grey and any(";16" in str(tile[3]) for tile in opened.tile):
             raise ValueError(f"{file} has 16 bits for each colour; use fedward predict")
+        if isinstance(opened, TiffImagePlugin.TiffImageFile) and _is_misread(opened, is_mask=labels is not None):
+            raise ValueError(f"{file} is a kind of TIFF that Pillow misreads; use fedward predict")
         picture = ImageOps.exif_transpose(opened)
+        if picture.mode == "P" and labels is not None:
+            picture = Image.fromarray(mask_numbers(np.asarray(picture), palette_of(picture), labels))
         planes = [picture] * 3 if is_grey else list(picture.convert("RGB").split())
         grey = picture if is_grey else picture.convert("RGB").convert("F")
     if len(colours) > 1 and None in colours:
         colours = [None]  # a 2D image holds only one channel that is no colour
     values = np.stack([np.asarray(grey if each is None else planes[each]).T for each in colours], axis=-1)[:, :, None]
     return values, Grid(values.shape[:3], np.eye(4), is_picture=True)
+
+
+def _is_misread(tiff: TiffImagePlugin.TiffImageFile, *, is_mask: bool) -> bool:
+    """Return whether Pillow gives a TIFF image other values than Fedward does."""
+    if tiff.tag_v2.get(TiffImagePlugin.PHOTOMETRIC_INTERPRETATION) == 0:
+        # Zero is white, so only a scan is to be inverted. Pillow inverts the images of up to 8 bits.
+        return is_mask or tiff.mode != "L"
+    return tiff.tag_v2.prefix == b"MM" and tiff.mode in ("I", "F") and tiff.info["compression"] != "raw"
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.description import read_description
+from fedward_imaging.datasets.discovery.masks import has_named_segments
 from fedward_imaging.datasets.legend.declared import declaration_of
 from fedward_imaging.datasets.opened import Dataset
 from fedward_imaging.datasets.opening import open_dataset
@@ -142,7 +143,7 @@ def _labels(folder: Folder, data: Data) -> Iterator[Mismatch]:
 
 def _renaming_labels(folder: Folder, data: Data, spare: Sequence[str], missing: Sequence[str]) -> Iterator[str]:
     # The names of mask files, of segments and of a tool's legend cannot be changed in dataset.json.
-    has_segments = any(case.label and case.label.path.name.endswith(".seg.nrrd") for case in folder.cases)
+    has_segments = any(map(has_named_segments, folder.cases))
     are_in_files = has_segments or folder.named_by or any(case.masks or case.legend_files for case in folder.cases)
     if not are_in_files:
         names = _renamed(spare, missing)

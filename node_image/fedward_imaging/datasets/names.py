@@ -1,12 +1,14 @@
-"""One spelling for the names of channels and cases."""
+"""One spelling for the names of channels, segments and cases."""
 
 from __future__ import annotations
 
+import re
 import unicodedata
 from collections.abc import Iterable, Sequence
 
 from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
 from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -76,3 +78,8 @@ class CaseNames:
         stem = stem_of(listed.strip())
         spellings = (normal_name(listed), stem, stem.removesuffix("_0000"), f"{stem}_0000")
         return next((name for name in spellings if name in self.names), listed)
+
+
+def is_default_segment_name(name: str) -> bool:
+    """Return whether a segment has the name that 3D Slicer or MITK gave it, such as Segment_1 or Label 2."""
+    return re.fullmatch(r"(segment|label)? ?\d+", label_name(name)) is not None

@@ -31,7 +31,7 @@ _MILLIMETRES = {
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A named segment of a 3D Slicer file.
+    """A named segment of a file from 3D Slicer or MITK.
 
     It has the voxels of `layer` that equal `value`, or all non-zero ones if `value` is None.
     """
@@ -49,9 +49,11 @@ class ImageFile:
         values: (X, Y, Z, channels) on the file's own axes, in the stored type unless they are scaled.
         unit: the file's unit of length in millimetres; the affines are already converted.
         qform: NIfTI's second affine, if the file has both.
-        segments: the segments of a .seg.nrrd file, whose channels are layers.
+        segments: the segments that an NRRD header names. The channels are then layers.
         is_raster: the format has no position in space, such as PNG or TIFF.
         is_colour: the channels are red, green and blue.
+        is_lossy: JPEG's compression has changed the values.
+        step: the difference between neighbouring values, if the file stores scaled whole numbers; otherwise 0.
         exif_orientation: the EXIF orientation that was applied; 1 is none.
         has_palette: the file stores indices into a table of colours.
         sform: NIfTI's first affine as it is stored, if the header's voxel size contradicts it.
@@ -65,6 +67,8 @@ class ImageFile:
     segments: tuple[Segment, ...] = ()
     is_raster: bool = False
     is_colour: bool = False
+    is_lossy: bool = False
+    step: float = 0.0
     exif_orientation: int = 1
     has_palette: bool = False
     sform: Affine | None = None
@@ -103,11 +107,6 @@ def with_four_axes(values: NDArray[Any], spatial: int) -> NDArray[Any]:
     if spatial == 2:
         values = values[:, :, None]
     return values.reshape(*values.shape[:3], -1)
-
-
-def border_of(values: NDArray[Any]) -> NDArray[Any]:
-    """Return the values on the four edges of a 2D image, or on the four sides of a stack of slices."""
-    return np.concatenate([values[0], values[-1], values[:, 0], values[:, -1]], axis=None)
 
 
 def millimetres(unit: str) -> float:

@@ -80,14 +80,16 @@ def read_minc1_grid(path: Path) -> Grid:
 
 
 def _geometry(stored: Any) -> ImageFile:
-    """Return all that the header of an image says about the place of its voxels, without the voxels."""
+    """Return all that the header of an image says about its voxels, without the voxels."""
     shape = (*map(int, stored.shape), 1)[:3]
+    proxy = stored.dataobj
+    step = abs(float(proxy.slope)) if _is_scaled(proxy) and proxy.dtype.kind != "f" else 0.0
     if not isinstance(stored.header, nibabel.Nifti1Header):
-        return ImageFile(np.empty(0), Grid(shape, stored.affine.astype(np.float64)))
+        return ImageFile(np.empty(0), Grid(shape, stored.affine.astype(np.float64)), step=step)
     header: Any = stored.header
     unit = _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
     affine, deciding_field = nifti_affine(header)
-    file = ImageFile(np.empty(0), Grid(shape, scaled(affine, unit), header=header), unit)
+    file = ImageFile(np.empty(0), Grid(shape, scaled(affine, unit), header=header), unit, step=step)
     if header["sform_code"] and (qform := qform_of(header)) is not None:
         file = replace(file, qform=scaled(qform, unit))
     if deciding_field is None:

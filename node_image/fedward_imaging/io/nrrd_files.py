@@ -1,14 +1,16 @@
-"""Read NRRD with pynrrd, including the segments of 3D Slicer's .seg.nrrd."""
+"""Read NRRD with pynrrd, including the segments that 3D Slicer and MITK name in its header."""
 
 from __future__ import annotations
 
 import bz2
 import io
+import json
 import math
 import re
 import zlib
 from pathlib import Path
 from typing import Any, BinaryIO
+from xml.etree import ElementTree
 
 import nrrd
 import numpy as np
@@ -54,7 +56,7 @@ def read_nrrd_grid(path: Path) -> Grid:
 
 
 def read_segments(path: Path) -> tuple[Segment, ...]:
-    """Return the 3D Slicer segments that the header of an NRRD file lists, without reading its voxels.
+    """Return the segments that the header of an NRRD file lists, without reading its voxels.
 
     A missing or damaged file gives an empty result. `read_nrrd` raises the error later.
     """
@@ -136,6 +138,41 @@ def _affine(header: dict[str, Any], axes: list[int]) -> Affine:
 
 
 def _segments(header: dict[str, Any]) -> tuple[Segment, ...]:
+    if slicer := _slicer_segments(header):
+        return slicer
+    # Older versions of MITK list the background too, as "Exterior".
+    return tuple(segment for segment in (*_mitk_groups(header), *_mitk_layers(header)) if segment.value != 0)
+
+
+def _mitk_groups(header: dict[str, Any]) -> list[Segment]:
+    """Return the labels that MITK has listed as JSON."""
+    groups = json.loads(_unescaped(header.get("org.mitk.multilabel.segmentation.labelgroups", "[]")))
+    segments = []
+    for layer, group in enumerate(groups):
+        for label in group["labels"] or ():
+            segments.append(Segment(str(label["name"]), layer, int(label["value"])))
+    return segments
+
+
+def _mitk_layers(header: dict[str, Any]) -> list[Segment]:
+    """Return the labels that older versions of MITK have listed, each as an XML document."""
+    segments = []
+    for key, text in header.items():
+        if match := re.fullmatch(r"org\.mitk\.label_(\d+)_\d+", key):
+            if "<!DOCTYPE" in text:  # its entities could fill the memory
+                raise ValueError("MITK writes no DOCTYPE")
+            label = ElementTree.fromstring(_unescaped(text))  # noqa: S314 - without a DOCTYPE there are no entities
+            properties = {each.get("key"): each[0].attrib for each in label if len(each)}
+            segments.append(Segment(properties["name"]["value"], int(match[1]), int(properties["value"]["value"])))
+    return segments
+
+
+def _unescaped(text: str) -> str:
+    """Restore the line breaks and backslashes in the value of a key, which pynrrd leaves escaped."""
+    return re.sub(r"\\([n\\])", lambda match: "\n" if match[1] == "n" else "\\", text)
+
+
+def _slicer_segments(header: dict[str, Any]) -> tuple[Segment, ...]:
     segments = []
     for key, name in header.items():
         if match := re.fullmatch(r"Segment(\d+)_Name", key):

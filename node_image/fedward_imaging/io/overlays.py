@@ -21,6 +21,7 @@ from fedward_imaging.io.grids import LPS_TO_RAS, Grid, is_invertible, is_same_gr
 from fedward_imaging.io.itk import grid_in_itk, write_like
 from fedward_imaging.io.pictures import as_stored, exif_orientation
 from fedward_imaging.io.reading import read_grid
+from fedward_imaging.io.tiff import is_tiff
 from fedward_imaging.io.writing import nifti_image, write_labels
 
 _TIFF_COPY = ".itk.tif"
@@ -93,9 +94,9 @@ class Overlay:
 
 
 def _ignored_orientation(picture: Path) -> int:
-    if ending_of(picture.name) not in TIFF:
+    if not is_tiff(picture):
         return exif_orientation(picture)
-    with tifffile.TiffFile(picture) as tiff:  # Pillow cannot open every TIFF
+    with tifffile.TiffFile(picture) as tiff:
         return _IGNORED_IN_TIFF.get(tiff.pages.first.tags.valueof("Orientation", 1), 1)
 
 

@@ -4,23 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Set
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 from PIL import ExifTags, Image, ImageOps
 
-from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.grids import Grid
-from fedward_imaging.io.image_file import ImageFile, border_of, unreadable, with_four_axes
+from fedward_imaging.io.image_file import ImageFile, unreadable, with_four_axes
 from fedward_imaging.io.itk import read_itk
-from fedward_protocol.reasons import Reason, RefusedError
+from fedward_imaging.io.palettes import mask_numbers, palette_of
 
-_FORMATS = ("PNG", "JPEG", "TIFF", "BMP", "GIF")
-
-
-class PaletteError(RefusedError):
-    """A mask's palette indices are not its label values, so the mask must be read by its colours."""
+_FORMATS = ("PNG", "JPEG", "BMP", "GIF")
 
 
 def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
@@ -28,12 +23,12 @@ def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
 
     `labels` is None for a scan. For a mask it holds the allowed values, which decide how a palette is interpreted.
     """
-    # Given a path, Pillow maps a TIFF file into memory and then mixes up the sides of a turned one.
-    with path.open("rb") as stream, _open(stream) as picture:
+    with _open(path) as picture:
         # A camera's further frames (MPO) are previews.
         if picture.format in ("PNG", "GIF") and getattr(picture, "n_frames", 1) > 1:
             raise unreadable("an image is an animation", "save each frame as a file")
         has_palette = picture.mode == "P"
+        is_lossy = picture.format in ("JPEG", "MPO")
         orientation = picture.getexif().get(ExifTags.Base.Orientation) or 1
         if picture.format == "PNG" and _has_deep_colour(path):
             if orientation != 1:
@@ -49,6 +44,7 @@ def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
         grid,
         is_raster=True,
         is_colour=values.shape[3] == 3,
+        is_lossy=is_lossy,
         exif_orientation=orientation,
         has_palette=has_palette,
     )
@@ -56,13 +52,13 @@ def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
 
 def read_picture_grid(path: Path) -> Grid:
     """Return the size of a 2D image as a grid with an identity affine, reading only the file's header."""
-    with path.open("rb") as stream, _open(stream) as picture:
+    with _open(path) as picture:
         return Grid((*picture.size, 1), np.eye(4), is_picture=True)
 
 
 def exif_orientation(path: Path) -> int:
     """Return the EXIF orientation of a 2D image, which is 1 if it is stored upright."""
-    with path.open("rb") as stream, _open(stream) as picture:
+    with _open(path) as picture:
         orientation = picture.getexif().get(ExifTags.Base.Orientation, 1)
     return int(orientation) if orientation in range(2, 9) else 1
 
@@ -76,15 +72,16 @@ def as_stored(values: NDArray[Any], orientation: int) -> NDArray[Any]:
     return values.swapaxes(0, 1) if orientation in (5, 6, 7, 8) else values
 
 
-def may_have_colours(path: Path) -> bool:
-    """Return whether a file is a 2D image with colour channels or a palette, by its header."""
-    if ending_of(path.name) not in PICTURES or not path.is_file():
-        return False
-    try:
-        with path.open("rb") as stream, _open(stream) as picture:
-            return Image.getmodebase(picture.mode) != "L"
-    except Exception:  # noqa: BLE001 - a damaged file makes its reader raise anything
-        return False
+def as_upright(values: NDArray[Any], orientation: int) -> NDArray[Any]:
+    """Undo `as_stored`."""
+    # The two quarter turns undo each other, and every other orientation undoes itself.
+    return as_stored(values, {6: 8, 8: 6}.get(orientation, orientation))
+
+
+def picture_has_colours(path: Path) -> bool:
+    """Return whether a 2D image has colour channels or a palette, by its header."""
+    with _open(path) as picture:
+        return Image.getmodebase(picture.mode) != "L"
 
 
 def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
@@ -103,9 +100,9 @@ def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
     return colours
 
 
-def _open(stream: BinaryIO) -> Image.Image:
+def _open(path: Path) -> Image.Image:
     try:
-        return Image.open(stream, formats=_FORMATS)
+        return Image.open(path, formats=_FORMATS)
     except Image.DecompressionBombError as error:
         raise unreadable("an image has more than 178 million pixels", "cut it into tiles") from error
 
@@ -116,30 +113,11 @@ def _has_deep_colour(path: Path) -> bool:
     return bit_depth == 16 and colour_type != 0
 
 
-def _with_black_as_background(indices: NDArray[Any], colours: NDArray[Any]) -> NDArray[Any]:
-    """Return a palette mask's indices with a black background as 0, since encoders may give black any index."""
-    is_black = np.asarray(~colours.any(axis=2))
-    is_on_black = border_of(is_black).mean() > 0.5
-    if not is_on_black or not indices[is_black].all() or indices.all():
-        return indices
-    if len(np.unique(indices)) > 2:
-        detail = "a label map's palette gives its black background another index than 0"
-        raise PaletteError(Reason.CASE_UNREADABLE, detail, 'give the "labels" in dataset.json as colours')
-    return np.asarray(~is_black, np.uint8)
-
-
 def _pixels(picture: Image.Image, labels: Set[int] | None) -> NDArray[Any]:
     if picture.mode == "P" and labels is not None:
-        # Encoders store a grey image with few values as a palette, whose indices then mean nothing.
-        colours = np.asarray(picture.convert("RGBA"))[..., :3]
-        greys = set(np.unique(colours).tolist())
-        is_grey = bool((colours == colours[..., :1]).all())
-        indices = np.asarray(picture)
-        if is_grey and greys <= labels and len(greys) == len(np.unique(indices)):
-            return colours[..., 0]
-        return _with_black_as_background(indices, colours)
+        return mask_numbers(np.asarray(picture), palette_of(picture), labels)
     if picture.mode == "1":
         return np.asarray(picture).astype(np.uint8)
-    if picture.mode in ("P", "PA", "CMYK", "YCbCr", "LAB"):
+    if picture.mode in ("P", "PA", "CMYK", "YCbCr"):
         return np.asarray(picture.convert("RGBA"))
     return np.asarray(picture)

@@ -16,8 +16,9 @@ from fedward_imaging.io.image_file import ImageFile, check_size, unreadable
 from fedward_imaging.io.itk import read_itk, read_itk_grid
 from fedward_imaging.io.nifti import is_minc1, read_minc1, read_minc1_grid, read_nifti, read_nifti_grid
 from fedward_imaging.io.nrrd_files import read_nrrd, read_nrrd_grid
-from fedward_imaging.io.pictures import read_picture, read_picture_grid
-from fedward_imaging.io.tiff import read_tiff, read_tiff_grid, spacing_file
+from fedward_imaging.io.palettes import PaletteError
+from fedward_imaging.io.pictures import picture_has_colours, read_picture, read_picture_grid
+from fedward_imaging.io.tiff import is_tiff, read_tiff, read_tiff_grid, spacing_file, tiff_has_colours
 from fedward_protocol.reasons import RefusedError
 
 
@@ -41,6 +42,8 @@ def read_file(path: Path, labels: Set[int] | None = None) -> ImageFile:
         file = _read(path, ending, labels)
     except RefusedError:
         raise
+    except PaletteError as error:
+        raise unreadable(str(error), 'give the "labels" in dataset.json as colours') from error
     except VoxelSizeError as error:
         raise unreadable(str(error), "convert it again from its DICOM, or write the right size into both") from error
     except PermissionError as error:
@@ -66,10 +69,8 @@ def _read(path: Path, ending: str, labels: Set[int] | None) -> ImageFile:
         return read_nifti(path)
     if ending in formats.NRRD:
         return read_nrrd(path)
-    if ending in formats.TIFF:
-        return read_tiff(path, labels)
     if ending in formats.PICTURES:
-        return read_picture(path, labels)
+        return read_tiff(path, labels) if is_tiff(path) else read_picture(path, labels)
     if ending in formats.MINC and is_minc1(path):
         return read_minc1(path)
     return read_itk(path)
@@ -93,13 +94,21 @@ def _read_grid(path: Path, ending: str) -> Grid:
         return read_nifti_grid(path)
     if ending in formats.NRRD:
         return read_nrrd_grid(path)
-    if ending in formats.TIFF:
-        return read_tiff_grid(path)
     if ending in formats.PICTURES:
-        return read_picture_grid(path)
+        return read_tiff_grid(path) if is_tiff(path) else read_picture_grid(path)
     if ending in formats.MINC and is_minc1(path):
         return read_minc1_grid(path)
     return read_itk_grid(path)
+
+
+def may_have_colours(path: Path) -> bool:
+    """Return whether a file is a 2D image with colour channels or a palette, by its header."""
+    if formats.ending_of(path.name) not in formats.PICTURES or not path.is_file():
+        return False
+    try:
+        return tiff_has_colours(path) if is_tiff(path) else picture_has_colours(path)
+    except Exception:  # noqa: BLE001 - a damaged file makes its reader raise anything
+        return False
 
 
 def companions(path: Path) -> list[Path]:

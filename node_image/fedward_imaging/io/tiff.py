@@ -6,47 +6,83 @@ import json
 import math
 import re
 from collections.abc import Set
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import tifffile
 from numpy.typing import NDArray
-from PIL import Image, ImageSequence
+from PIL import Image
 
 from fedward_imaging.io.formats import without_ending
 from fedward_imaging.io.grids import Grid
 from fedward_imaging.io.image_file import ImageFile, check_size, millimetres, unreadable
-from fedward_imaging.io.itk import read_itk
-from fedward_imaging.io.pictures import read_picture, without_alpha
+from fedward_imaging.io.palettes import mask_numbers
+from fedward_imaging.io.pictures import as_upright, without_alpha
 from fedward_protocol.datasets.unopened import is_present, why_unopened
+
+_PHOTOMETRIC = tifffile.PHOTOMETRIC
+_GREY = (_PHOTOMETRIC.MINISBLACK, _PHOTOMETRIC.MINISWHITE)
+_COLOUR_MODES = {_PHOTOMETRIC.SEPARATED: "CMYK", _PHOTOMETRIC.YCBCR: "YCbCr", _PHOTOMETRIC.CIELAB: "LAB"}
+"""Pillow's names of the colour spaces that are converted to RGB."""
+_JPEG = (tifffile.COMPRESSION.OJPEG, tifffile.COMPRESSION.JPEG, tifffile.COMPRESSION.JPEG_LOSSY)
+_SIGNATURES = (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")
+
+
+def is_tiff(path: Path) -> bool:
+    """Return whether a file is a TIFF file, whatever its ending."""
+    with path.open("rb") as stream:
+        return stream.read(4) in _SIGNATURES
 
 
 def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
-    """Read a TIFF file. For a mask, `labels` has the values that it may hold, which decide how a palette is read."""
+    """Read a scan as a viewer shows it, or a mask's stored numbers.
+
+    `labels` is None for a scan. For a mask it holds the allowed values, which decide how a palette is interpreted.
+    """
     with tifffile.TiffFile(path) as tiff:
         page = tiff.pages.first
         shape, axes = _dimensions(tiff)
         check_size(shape)
         _check_complete(tiff, shape)
-        is_colour = page.photometric == tifffile.PHOTOMETRIC.RGB
-        is_plain = is_colour or page.photometric == tifffile.PHOTOMETRIC.MINISBLACK or page.bitspersample == 1
-        is_upright = page.tags.valueof("Orientation", 1) == 1
-        if shape == page.shape and not (is_plain and is_upright):
-            file = read_picture(path, labels)
-            return replace(file, values=_as_shown(file.values, page, is_from_pillow=True)) if labels is None else file
-        if not is_upright:
-            raise unreadable("a TIFF stack has an orientation tag", "save it upright")
-        values = _arrange(_decode(tiff, path, shape), axes)
-        if labels is None:
-            values = _as_shown(values, page, is_from_pillow=page.compression not in tifffile.TIFF.DECOMPRESSORS)
+        for each in tiff.pages:
+            _check_strips(each)
+        if page.compression not in tifffile.TIFF.DECOMPRESSORS:
+            raise unreadable(f"a TIFF file has the unknown compression {page.compression:d}", "save it with LZW")
+        stored = tiff.asarray(key=None if shape == tiff.series[0].shape else slice(None))
+        values = _arrange(stored.astype(np.uint8) if stored.dtype == bool else stored, axes)
         is_picture = values.shape[2] == 1
-        spacing = [1.0, 1.0, 1.0] if is_picture else _spacing(tiff, path)
+        orientation = int(page.tags.valueof("Orientation", 1))
+        if orientation != 1 and not is_picture:
+            raise unreadable("a TIFF stack has an orientation tag", "save it upright")
+        # The palette of a stack, or of several channels, is only the table with which ImageJ displays them.
+        has_palette = page.photometric == _PHOTOMETRIC.PALETTE and values.shape[2:] == (1, 1)
+        is_colour = _has_colour_channels(page) or (has_palette and labels is None)
+        if has_palette:
+            values = _by_palette(values, page, labels)
+        elif is_colour:
+            values = _in_rgb(values, page)
         if any(page.extrasamples):
             values = without_alpha(values, is_label=labels is not None)
-    grid = Grid(values.shape[:3], np.diag([*spacing, 1.0]), is_picture)
-    return ImageFile(values, grid, is_raster=True, is_colour=is_colour and values.shape[3] == 3)
+        if page.photometric == _PHOTOMETRIC.MINISWHITE and page.bitspersample > 1 and labels is None:
+            values = _inverted(values, page.bitspersample)
+        spacing = [1.0, 1.0, 1.0] if is_picture else _spacing(tiff, path)
+    values = as_upright(values, orientation)
+    return ImageFile(
+        values,
+        Grid(values.shape[:3], np.diag([*spacing, 1.0]), is_picture),
+        is_raster=True,
+        is_colour=is_colour and values.shape[3] == 3,
+        is_lossy=page.compression in _JPEG,
+        exif_orientation=orientation,
+        has_palette=has_palette,
+    )
+
+
+def tiff_has_colours(path: Path) -> bool:
+    """Return whether a TIFF file has colour channels or a palette, by its header."""
+    with tifffile.TiffFile(path) as tiff:
+        return tiff.pages.first.photometric not in _GREY
 
 
 def read_tiff_grid(path: Path) -> Grid:
@@ -68,16 +104,32 @@ def spacing_file(path: Path) -> Path | None:
     return next(filter(is_present, candidates), None)
 
 
-def _as_shown(values: NDArray[Any], page: Any, *, is_from_pillow: bool) -> NDArray[Any]:
-    """Invert the values of a TIFF image in which 0 stands for white, and return any other image unchanged.
+def _has_colour_channels(page: Any) -> bool:
+    return page.photometric == _PHOTOMETRIC.RGB or (page.photometric in _COLOUR_MODES and page.samplesperpixel > 1)
 
-    Pillow inverts images of up to 8 bits itself, so those are not inverted again if `is_from_pillow` is set.
-    """
-    is_inverted = page.photometric == tifffile.PHOTOMETRIC.MINISWHITE and page.bitspersample > 1
-    if not is_inverted or (is_from_pillow and page.bitspersample <= 8):
+
+def _by_palette(indices: NDArray[Any], page: Any, labels: Set[int] | None) -> NDArray[Any]:
+    palette = (page.colormap.T >> 8).astype(np.uint8)
+    if labels is None:
+        return np.asarray(palette[indices[..., 0]])
+    return mask_numbers(indices[:, :, 0, 0], palette, labels)[:, :, None, None]
+
+
+def _in_rgb(values: NDArray[Any], page: Any) -> NDArray[Any]:
+    mode = _COLOUR_MODES.get(page.photometric)
+    # JPEG's decoder has converted its YCbCr.
+    if mode is None or (mode == "YCbCr" and page.compression in _JPEG):
         return values
-    white = 2**page.bitspersample - 1 if values.dtype.kind == "u" else values.max()
-    return np.asarray(white - (values if values.dtype.kind == "u" else values.astype(np.float32)))
+    if values.dtype != np.uint8 or page.extrasamples:
+        raise unreadable(f"a TIFF file has {mode} colours of more than 8 bits, or further channels", "save it as RGB")
+    row = Image.frombytes(mode, (math.prod(values.shape[:3]), 1), values.tobytes())
+    return np.asarray(row.convert("RGB")).reshape(*values.shape[:3], 3)
+
+
+def _inverted(values: NDArray[Any], bits: int) -> NDArray[Any]:
+    if values.dtype.kind == "u":
+        return np.asarray(2**bits - 1 - values)
+    return np.asarray(values.max() - values.astype(np.float32))
 
 
 def _dimensions(tiff: Any) -> tuple[tuple[int, ...], str]:
@@ -95,24 +147,22 @@ def _check_complete(tiff: Any, shape: tuple[int, ...]) -> None:
     tiff.filehandle.seek(tiff.pages.next_page_offset)
     points_to_lost_page = tiff.filehandle.read(tiff.tiff.offsetsize) != bytes(tiff.tiff.offsetsize)
     declared_pages = (tiff.imagej_metadata or {}).get("images", 1)
-    if points_to_lost_page or math.prod(shape) < declared_pages * math.prod(tiff.pages.first.shape[:2]):
+    # OME's metadata can declare slices that no file has.
+    lacks_slices = tiff.is_ome and any(page is None for page in tiff.series[0])
+    if points_to_lost_page or lacks_slices or math.prod(shape) < declared_pages * math.prod(tiff.pages.first.shape[:2]):
         raise EOFError
 
 
-def _decode(tiff: Any, path: Path, shape: tuple[int, ...]) -> NDArray[Any]:
-    page = tiff.pages.first
-    if page.compression in tifffile.TIFF.DECOMPRESSORS:
-        pages = None if shape == tiff.series[0].shape else slice(None)
-        return np.asarray(tiff.asarray(key=pages))
-    # tifffile alone decodes neither LZW nor JPEG, and Pillow no colours of more than 8 bits.
-    if page.samplesperpixel > 1 and page.bitspersample > 8:
-        frames = read_itk(path).values.swapaxes(0, 2)
-    else:
-        with Image.open(path, formats=["TIFF"]) as picture:
-            frames = np.stack([np.asarray(each) for each in ImageSequence.Iterator(picture)])
-    if page.axes.startswith("S"):
-        frames = np.moveaxis(frames, -1, 1)
-    return frames.reshape(shape)
+def _check_strips(page: Any) -> None:
+    """Raise a RefusedError if a page declares pixels that its file lacks, which tifffile would fill with zeros."""
+    layout = page.keyframe
+    ends = (start + count for start, count in zip(page.dataoffsets, page.databytecounts, strict=False))
+    is_cut = max(ends, default=0) > page.parent.filehandle.size
+    lacks_strips = min(len(page.dataoffsets), len(page.databytecounts)) < math.prod(layout.chunked)
+    if is_cut or lacks_strips:
+        raise unreadable(
+            f"a file is truncated: it is too small for its {layout.size:,} pixels", "copy or export it again"
+        )
 
 
 def _arrange(values: NDArray[Any], axes: str) -> NDArray[Any]:

@@ -1,4 +1,4 @@
-"""Find cases whose labels have names instead of numbers: a mask file for each organ, or 3D Slicer's segments."""
+"""Find cases whose labels have names instead of numbers: a mask file for each organ, or segments in a header."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Folder, Volume, notice_about
+from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Folder, Legend, Volume, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.files import distinct_images, names_by_path
 from fedward_imaging.datasets.legend.declared import numbered
-from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.names import is_default_segment_name, stem_of
 from fedward_imaging.io.formats import NRRD, PICTURES, SEGMENTS, TIFF, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.labels import label_name
@@ -233,8 +233,13 @@ def _segments(case: Case) -> list[tuple[str, int]]:
     return [(segment.name, segment.layer) for segment in read_segments(case.label.path)]
 
 
+def has_named_segments(case: Case) -> bool:
+    """Return whether the header of a case's label map has a segment that somebody has named."""
+    return not all(is_default_segment_name(name) for name, _ in _segments(case))
+
+
 def with_named_labels(folder: Folder, description: Description) -> Folder:
-    """Return the dataset with labels made from the names of its mask files and 3D Slicer segments.
+    """Return the dataset with labels made from the names of its mask files and segments.
 
     The labels are numbered in alphabetical order.
     """
@@ -254,7 +259,14 @@ def with_named_labels(folder: Folder, description: Description) -> Folder:
     labels = numbered(name for name, _ in counts.most_common())
     declared = set(map(label_name, description.undrawn))
     named_by = {name: frozenset(holders[label_name(name)]) for name in labels if label_name(name) not in declared}
-    return replace(folder, labels=labels, named_by=named_by)
+    named = set().union(*holders.values())
+    cases = tuple(case if case.name in named or len(labels) < 2 else _without_numbers(case) for case in folder.cases)
+    return replace(folder, cases=cases, labels=labels, named_by=named_by)
+
+
+def _without_numbers(case: Case) -> Case:
+    """Allow only the background in a label map without names, because its numbers need not be alphabetical."""
+    return replace(case, label=replace(case.label, legend=Legend(numbers=((0, 0),)))) if case.label else case
 
 
 def _is_stray(case: Case, name: str, holders: set[str]) -> bool:

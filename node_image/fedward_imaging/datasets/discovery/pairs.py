@@ -17,7 +17,7 @@ from fedward_imaging.datasets.discovery.conventions import is_named_mask
 from fedward_imaging.datasets.discovery.described import described_cases, nothing_fits, without_unlabelled_splits
 from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
 from fedward_imaging.datasets.discovery.mask_content import content_of
-from fedward_imaging.datasets.discovery.masks import with_named_labels
+from fedward_imaging.datasets.discovery.masks import has_named_segments, with_named_labels
 from fedward_imaging.datasets.discovery.pairing import without_other_masks
 from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tables
 from fedward_imaging.datasets.files import count_kinds, image_files
@@ -64,8 +64,12 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
         _check_healthy_cohort(found, description, files)
     cases = tuple(_with_missing_mask(replace(case, classes={}), description) for case in found.cases)
     folder = replace(found.as_folder(PAIRS_FORMAT, root), cases=cases, labels=_labels(description))
-    are_named = any(case.masks or (case.label and ending_of(case.label.path.name) in SEGMENTS) for case in cases)
-    return with_named_labels(folder, description) if found.source and are_named and not folder.labels else folder
+    if folder.labels:
+        return folder
+    names_labels = any(case.masks or (case.label and ending_of(case.label.path.name) in SEGMENTS) for case in cases)
+    if (found.source and names_labels) or any(map(has_named_segments, cases)):
+        return with_named_labels(folder, description)
+    return folder
 
 
 def _scans_of_one_folder(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:

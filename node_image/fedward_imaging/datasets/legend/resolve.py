@@ -22,7 +22,7 @@ from fedward_imaging.datasets.legend.tool_files import (
     value_lists,
 )
 from fedward_imaging.io.formats import PICTURES, ending_of
-from fedward_imaging.io.pictures import may_have_colours
+from fedward_imaging.io.reading import may_have_colours
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason

@@ -19,7 +19,6 @@ from fedward_imaging.datasets.voxels.shades import (
     distinct_values,
     is_almost_black_and_white,
     is_in_colour,
-    is_lossy,
     numbers_of,
 )
 from fedward_imaging.datasets.voxels.strays import foreign_shades, without_strays
@@ -83,26 +82,26 @@ class Decoder:
         legend = volume.legend
         if legend.colours:
             remedy = 'correct it, or give the colour under "labels" in dataset.json'
-            return self._translated(colours_of(file), dict(legend.colours), file, volume, remedy)
-        is_colour = is_in_colour(file, volume)
+            return self._translated(colours_of(file), dict(legend.colours), file, remedy)
+        is_colour = is_in_colour(file)
         shades = colours_of(file) if is_colour else self._numbers(file, volume)
         if legend.joins_objects:
             return (shades > 0).astype(np.uint8)
         if self._known is None:
-            return self._one_label(shades, file, volume)
+            return self._one_label(shades, file)
         if is_colour:
             raise unreadable("a label map is in colour", 'in dataset.json, give "labels" such as {"tumour": "#ff0000"}')
         if legend.numbers:
-            return self._translated(shades, dict(legend.numbers), file, volume, "export it again with its names")
+            return self._translated(shades, dict(legend.numbers), file, "export it again with its names")
         values = self._cleaned(shades, self._known | {volume.background}, file, volume)
         return _with_background_as_zero(values, file, volume.background)
 
     def _numbers(self, file: ImageFile, volume: Volume) -> NDArray[Any]:
         values = numbers_of(file, volume)
-        if is_lossy(volume) and (not self._is_binary or 0 < values.max() < 128):
+        if file.is_lossy and (not self._is_binary or 0 < values.max() < 128):
             raise unreadable("JPEG changes the values of labels, and suits only black and white masks", "export PNG")
         may_be_soft = self._is_binary and file.is_raster and not volume.legend.joins_objects
-        if is_lossy(volume) or (may_be_soft and is_almost_black_and_white(values)):
+        if file.is_lossy or (may_be_soft and is_almost_black_and_white(values)):
             return (values >= 128) * np.uint8(255)
         return values
 
@@ -121,9 +120,9 @@ class Decoder:
             known = {0, _shade_of_only_label(census, max(known))}
         return values if foreign_shades(census, known) else self._without_strays(values, census, known)
 
-    def _one_label(self, shades: NDArray[Any], file: ImageFile, volume: Volume) -> NDArray[Any]:
+    def _one_label(self, shades: NDArray[Any], file: ImageFile) -> NDArray[Any]:
         if len(distinct_values(shades) - {0}) > 1:
-            census = take_census(shades, is_raster=file.is_raster, is_lossy=is_lossy(volume))
+            census = take_census(shades, is_raster=file.is_raster, is_lossy=file.is_lossy)
             drawn = [shade for shade in census.areas if shade and not (census.is_blurred and is_near(shade, [0]))]
             # Without an area, the label is the brightest shade of a painted mask, or else the commonest number.
             drawn += [max(census.counts)] if census.is_painted else [shade for shade in census.counts if shade]
@@ -135,11 +134,9 @@ class Decoder:
             shades = self._without_strays(shades, census, known)
         return (shades > 0).view(np.uint8)
 
-    def _translated(
-        self, shades: NDArray[Any], table: Mapping[int, int], file: ImageFile, volume: Volume, remedy: str
-    ) -> NDArray[Any]:
+    def _translated(self, shades: NDArray[Any], table: Mapping[int, int], file: ImageFile, remedy: str) -> NDArray[Any]:
         if not distinct_values(shades) <= table.keys():
-            census = take_census(shades, is_raster=file.is_raster, is_lossy=is_lossy(volume), known=table)
+            census = take_census(shades, is_raster=file.is_raster, is_lossy=file.is_lossy, known=table)
             if foreign := foreign_shades(census, table.keys()):
                 shown = ", ".join(_text(shade, shades) for shade in sorted(foreign[:_NAMED_SHADES]))
                 raise RefusedError(Reason.LABEL_CONVENTION, f"a label map holds {shown}, which no label has", remedy)

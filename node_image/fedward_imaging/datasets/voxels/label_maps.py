@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -11,6 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Labels, Strays
+from fedward_imaging.datasets.names import is_default_segment_name
 from fedward_imaging.datasets.voxels.decoding import Decoder, is_black_and_white
 from fedward_imaging.datasets.voxels.shades import distinct_values
 from fedward_imaging.io.alignment import align, restore_cropped
@@ -74,13 +74,12 @@ def read_label_map(case: Case, labels: Labels, undrawn: tuple[str, ...] = ()) ->
 
 
 def _is_named(file: ImageFile, labels: Labels) -> bool:
-    """Return whether a file's 3D Slicer segments are matched to labels by name.
+    """Return whether a file's segments are matched to labels by name.
 
     If all have default names such as Segment 1, they are matched by value instead.
     """
     known = set(map(label_name, labels))
-    names = [label_name(segment.name) for segment in file.segments]
-    return any(name in known or not re.fullmatch(r"(segment|label)? ?\d+", name) for name in names)
+    return any(label_name(each.name) in known or not is_default_segment_name(each.name) for each in file.segments)
 
 
 def _read_segments(file: ImageFile, labels: Labels, undrawn: tuple[str, ...]) -> LabelMap:

@@ -26,7 +26,8 @@ from fedward_imaging.datasets.voxels.resampling import (
 )
 from fedward_imaging.io.alignment import align, restore_cropped
 from fedward_imaging.io.grids import Affine, Grid
-from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
+from fedward_imaging.io.image_file import LUMA, ImageFile, unreadable
+from fedward_imaging.io.palettes import border_of
 from fedward_imaging.io.reading import read_file, read_grid
 from fedward_imaging.io.regridding import choose_grid_channel, reaches_beyond
 from fedward_protocol.datasets.channels import is_ct

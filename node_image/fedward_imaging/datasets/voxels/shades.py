@@ -8,7 +8,6 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from fedward_imaging.datasets.cases import MOST_LABELS, Volume
-from fedward_imaging.io.formats import JPEG, ending_of
 from fedward_imaging.io.image_file import ImageFile, unreadable
 
 WHITES = frozenset({255, 65535})
@@ -28,19 +27,20 @@ _MAX_EXACT_VALUES = 4
 """An image with at most this many distinct values was saved without loss, so each value may be a label."""
 
 
-def is_lossy(volume: Volume) -> bool:
-    """Return whether a volume was read from a JPEG file, whose lossy compression changes the values."""
-    return ending_of(volume.path.name) in JPEG
+def tolerance_of(file: ImageFile) -> float:
+    """Return how far a label in this file may be from a whole number."""
+    # nibabel scales a mask that it saves from floats to the range of its type, which stores a 1 as 0.996.
+    return _TOLERANCE + (file.step / 2 if file.step < 1 else 0)
 
 
-def is_in_colour(file: ImageFile, volume: Volume) -> bool:
+def is_in_colour(file: ImageFile) -> bool:
     """Return whether a mask is drawn in colour. A grey one may have a few tinted pixels."""
     if not file.is_colour:
         return False
     red, green, blue = np.moveaxis(file.values, 3, 0)
     brightest = np.maximum(np.maximum(red, green), blue)
     tints = brightest - np.minimum(np.minimum(red, green), blue)
-    tinted = int(np.count_nonzero(tints > (NEAR if is_lossy(volume) else 0)))
+    tinted = int(np.count_nonzero(tints > (NEAR if file.is_lossy else 0)))
     return tinted > min(FEW_PIXELS, int(np.count_nonzero(brightest)) // 10)
 
 
@@ -66,7 +66,7 @@ def numbers_of(file: ImageFile, volume: Volume) -> NDArray[Any]:
         return values.astype(np.uint16)
     whole = np.empty(values.shape, np.uint16, order="F")
     for index in range(values.shape[2]):
-        whole[..., index] = _rounded(values[..., index])
+        whole[..., index] = _rounded(values[..., index], tolerance_of(file))
     return whole
 
 
@@ -106,9 +106,9 @@ def is_almost_black_and_white(values: NDArray[Any]) -> bool:
     return bool(is_blurred and dark[:24].sum() >= 0.85 * dark.sum() and bright[-48:].sum() >= 0.7 * bright.sum())
 
 
-def _rounded(values: NDArray[Any]) -> NDArray[Any]:
+def _rounded(values: NDArray[Any], tolerance: float) -> NDArray[Any]:
     rounded: NDArray[Any] = np.rint(values.astype(np.float32)).clip(0, MOST_LABELS - 1)
-    is_odd = ~(np.abs(values - rounded) <= _TOLERANCE)
+    is_odd = ~(np.abs(values - rounded) <= tolerance)
     if is_odd.any():
         odd = ", ".join(f"{value:g}" for value in np.unique(values[is_odd])[:3])
         raise unreadable(

@@ -138,20 +138,24 @@ def test_the_model_does_not_fall_back_on_the_whole_scan(bundle, site, tmp_path, 
             script.predict(site / "scans/plain.nii", mask=mask)
 
 
-@pytest.mark.parametrize("has_palette", [False, True])
-def test_the_script_crops_a_picture_as_predict_does(tmp_path, monkeypatch, has_palette):
+@pytest.mark.parametrize(
+    ("value", "palette"),
+    [(255, None), (2, [0, 0, 0, 128, 0, 0, 0, 128, 0]), (255, np.repeat(range(255, -1, -1), 3).tolist())],
+    ids=["grey", "coloured palette", "ImageJ's inverting table"],
+)
+def test_the_script_crops_a_picture_as_predict_does(tmp_path, monkeypatch, value, palette):
     bundle = untrained_bundle(("image",), [28, 28], 1, tmp_path, lesion="mass")
     scan, mask = tmp_path / "001_0000.png", tmp_path / "drawn/001.png"
     mask.parent.mkdir()
     Image.fromarray(np.random.default_rng(0).integers(0, 256, (50, 70), np.uint8)).save(scan)
-    drawn = Image.fromarray(np.pad(np.full((10, 20), 2 if has_palette else 255, np.uint8), ((2, 38), (40, 10))))
-    if has_palette:
-        drawn.putpalette([0, 0, 0, 128, 0, 0, 0, 128, 0])
+    drawn = Image.fromarray(np.pad(np.full((10, 20), value, np.uint8), ((2, 38), (40, 10))))
+    if palette:
+        drawn.putpalette(palette)
     drawn.save(mask)
 
     (result,) = api.predict(bundle, scan, masks=mask.parent, out=tmp_path / "out").scans
 
-    expected = exported_classifier(bundle, monkeypatch).predict(scan, mask=mask, mask_values=[2] * has_palette)
+    expected = exported_classifier(bundle, monkeypatch).predict(scan, mask=mask, mask_values=[2] * (value == 2))
     assert result.classes["shape"].probabilities == pytest.approx(expected["shape"]["probabilities"], abs=1e-5)
 
 
