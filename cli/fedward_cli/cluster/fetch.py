@@ -25,6 +25,7 @@ from fedward_cli.cluster.kubectl import (
 )
 from fedward_cli.cluster.watch import of_job
 from fedward_cli.errors import InputError
+from fedward_cli.folders.permissions import output_folder
 from fedward_cli.folders.run import Folder, locked
 from fedward_cli.observation.cluster_job import write_cluster_job
 from fedward_cli.observation.outcome import State
@@ -69,7 +70,7 @@ def fetch(
     folder = Folder(out)
     if folder.plan.exists() and folder.read_plan().job.uid != job_uid(cast(FederatedJobDict, job)):
         raise InputError(f"{out}: contains the run of another job; choose another --out")
-    with locked(folder):
+    with output_folder(out), locked(folder):
         with _reader(job, run) as pod:
             _receive(folder, pod, job["metadata"]["namespace"], pipe)
         return _write(folder, job, state)

@@ -13,7 +13,7 @@ from fedward_cli.cluster.approvals import user_name
 from fedward_cli.cluster.gateway import python_in_gateway
 from fedward_cli.cluster.kubectl import ClusterError, connected, kubectl
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import HOSPITAL_SYSTEM, missing_folders, restrict
+from fedward_cli.folders.permissions import create_private
 from fedward_node.gateway.audit_log.log_copies import digest_log, log_files, receive_log, send_log
 
 _PROGRAM = ("-m", "fedward_node.gateway.maintenance", "/state", "/audit", "/tls", "/operator/operator.pub")
@@ -46,9 +46,7 @@ def archive(namespace: str | None, out: Path, reason: str) -> Outcome:
     """
     if out.exists() and (not out.is_dir() or any(out.iterdir())):
         raise InputError(f"--out {out}: is not an empty folder; each archive needs its own")
-    created = missing_folders(out)
-    out.mkdir(parents=True, exist_ok=True)
-    restrict(created, [HOSPITAL_SYSTEM])
+    create_private(out)
     with _program(namespace, "archive", *_decision(reason)) as (requests, replies):
         receive_log(replies, out)
         requests.write(f"{digest_log(out)}\n".encode())

@@ -84,7 +84,7 @@ def get(
     from fedward_protocol.kept_models import LABELS, LOCAL
 
     store = open_store(namespace, folder)
-    with output_folder(out, [store.source]):
+    with output_folder(out):
         receipt = write_folder(store, choose_model(store.listing().models, name), out, weights)
     write_page(out / LABELS, read_plan(out), receipt.site, out)
     typer.echo(printable("\n".join(describe(receipt, out))))

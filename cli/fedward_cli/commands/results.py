@@ -108,7 +108,7 @@ def _compare(jobs: list[str], out: Path | None, namespace: str | None) -> None:
     comparison = RunComparison([remote.get(job, Path(job)) for job in jobs])
     page = None
     if out:
-        with output_folder(out, [remote.get(job, Path(job)) for job in jobs]):
+        with output_folder(out):
             page = str(comparison.write(out))
     for table in filter(None, (comparison.scores(), comparison.facts(), comparison.differences())):
         typer.echo(f"{table}\n")

@@ -16,7 +16,7 @@ from fedward_cli.data.options import wanted_targets
 from fedward_cli.data.pacs_files import read_studies, read_token
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import HOSPITAL_SYSTEM, output_folder, with_closed_parts
+from fedward_cli.folders.permissions import output_folder
 from fedward_imaging.cpu import cores
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.annotations.export import find_export
@@ -67,14 +67,12 @@ def run_import(
     state = state or default_state()
     if out is None:
         return _import(origin, out, rules_file, state, workers, progress, labels, targets, line_width)
-    scans = origin.path or HOSPITAL_SYSTEM
-    sources = [scans, labels] if labels else [scans]
-    with output_folder(out, with_closed_parts(sources)) as is_private:
+    with output_folder(out) as is_new:
         text, is_complete = _import(origin, out, rules_file, state, workers, progress, labels, targets, line_width)
-    if is_private and out.exists():
+    if is_new and out.exists():
         folder = quote(str(out))
         text += (
-            f"\n{out} is as private as its source. To let a site's trainers read it, run: "
+            f"\nOnly you can open {out}. To let a site's trainers read it, run: "
             f"sudo chgrp 65532 {folder} && sudo chmod g+rx {folder}"
         )
     return text, is_complete

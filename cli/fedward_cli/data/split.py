@@ -17,7 +17,7 @@ from fedward_cli.data.options import Progress, data_section, no_progress, wanted
 from fedward_cli.data.staging import check_empty, remove_remnants, staged
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import output_folder, with_closed_parts
+from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice
 from fedward_imaging.datasets.names import normal_name
@@ -161,7 +161,7 @@ def split_dataset(
         progress("copying", len(cases))
 
     with (
-        output_folder(out, with_closed_parts([source])),
+        output_folder(out),
         staged(out) as staging,
         phase("copying the cases", len(cases)) as advance,
     ):

@@ -11,7 +11,7 @@ from pathlib import Path
 from fedward_cli.data.copies import changed_sources, check_copies
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import with_pooled_folders
-from fedward_cli.folders.permissions import restrict, with_closed_parts
+from fedward_cli.folders.permissions import OWNER_ONLY, create_private
 from fedward_cli.folders.run import Folder, is_in_use, runs_within
 from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.folders.trained_model import data_folders_of
@@ -50,8 +50,6 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
         return
     is_first = not RUNS.exists()
     path = _claim(name, max(existing, default=0) + 1)
-    with suppress(InputError):  # the run reports a folder that is missing
-        restrict([RUNS, path] if is_first else [path], with_closed_parts(job.data_folders().values()))
     if same_job and may_have_read_other_files(same_job[0]):
         say(f"starting a new run in {path}, because {_in_users_folder(same_job[0])}")
     elif same_job:
@@ -139,11 +137,11 @@ def _claim(name: str, number: int) -> Path:
 
     For N = 1 the folder is `runs/NAME`. Creating a folder is atomic, so commands that start together get one each.
     """
-    RUNS.mkdir(exist_ok=True)
+    create_private(RUNS)
     while True:
         path = RUNS / (name if number == 1 else f"{name}-{number}")
         with suppress(FileExistsError):
-            path.mkdir()
+            path.mkdir(mode=OWNER_ONLY)
             return path
         number += 1
 

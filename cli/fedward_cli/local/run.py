@@ -11,7 +11,7 @@ from pathlib import Path
 
 from fedward_cli.data.copies import check_copies
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import output_folder, with_closed_parts
+from fedward_cli.folders.permissions import output_folder
 from fedward_cli.folders.run import Folder, locked
 from fedward_cli.jobs.automatic import configure_job, has_begun
 from fedward_cli.jobs.duration import announce_duration
@@ -101,8 +101,7 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
             check_bundle_labels(job)
             if job.job.spec.built_in_task and job.plan().only_tests:
                 found = survey_for_evaluation(job, view.say)
-        sources = with_closed_parts(job.data_folders().values())
-        with output_folder(folder.out, sources), ExitStack() as after, locked(folder):
+        with output_folder(folder.out), ExitStack() as after, locked(folder):
             clear_false_start(folder, job)
             changed = changed_sites(folder, job.data_folders())
             continue_run(folder, job, view.say)

@@ -11,7 +11,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.bundles import WEIGHTS, missing_backbone_note
 from fedward_cli.folders.grid_channel import record_grid_channel
 from fedward_cli.folders.label_values import read_label_values
-from fedward_cli.folders.permissions import missing_folders, restrict
+from fedward_cli.folders.permissions import close_to_others, create_private
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import TrainedModel, open_model
 from fedward_cli.tasks import commands_of
@@ -44,8 +44,7 @@ def export_bundle(source: Path, out: Path) -> None:
     plan = _plan_of(model)
     commands = commands_of(plan)
     assert commands is not None, "open_model refuses the models of scripts and of other bundles"
-    parents = missing_folders(out.parent)
-    out.parent.mkdir(parents=True, exist_ok=True)
+    create_private(out.parent)
     with tempfile.TemporaryDirectory(dir=out.parent) as scratch:
         draft = Folder(Path(scratch))
         shutil.copyfile(model.weights, draft.model)
@@ -56,7 +55,7 @@ def export_bundle(source: Path, out: Path) -> None:
             _keep_from(model.run.bundle, draft.bundle)
         elif model.weights.match(WEIGHTS):
             _keep_from(model.weights.parent.parent, draft.bundle)
-        restrict([*parents, draft.bundle], [source])
+        close_to_others(draft.bundle)
         draft.bundle.rename(out)
 
 

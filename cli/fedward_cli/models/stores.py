@@ -10,7 +10,6 @@ from typing import IO
 from fedward_cli.cluster.gateway import find_gateway
 from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, kubectl, piped, within
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import HOSPITAL_SYSTEM, Source
 from fedward_protocol.kept_models import RECEIPT, Listing, Receipt, list_models
 
 _PROGRAM = ("python3", "-m", "fedward_node.gateway.models", "/state/models")
@@ -22,10 +21,6 @@ class FolderStore:
     """The folder `models` of a gateway's state."""
 
     root: Path
-
-    @property
-    def source(self) -> Source:
-        return self.root
 
     def listing(self) -> Listing:
         return list_models(self.root)
@@ -44,10 +39,6 @@ class GatewayStore:
 
     pod: str
     namespace: str | None
-
-    @property
-    def source(self) -> Source:
-        return HOSPITAL_SYSTEM
 
     def listing(self) -> Listing:
         try:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.bundles import WEIGHTS
-from fedward_cli.folders.permissions import missing_folders, restrict
+from fedward_cli.folders.permissions import close_to_others, create_private
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import read_folder, with_written
 from fedward_cli.folders.stripping import strip_weights
@@ -42,8 +42,7 @@ def write_stripped_copy(source: Path, out: Path) -> list[str]:
         raise InputError(f"--out {out}: lies in the bundle that is copied; name a path outside it")
     else:
         source, write = bundle, _strip_bundle
-    parents = missing_folders(out.parent)
-    out.parent.mkdir(parents=True, exist_ok=True)
+    create_private(out.parent)
     # An interrupted command must not leave a copy that still has the original weights.
     with tempfile.TemporaryDirectory(dir=out.parent) as scratch:
         draft = Path(scratch, "copy")
@@ -51,7 +50,7 @@ def write_stripped_copy(source: Path, out: Path) -> list[str]:
             removed = write(source, draft)
         except RefusedError as refused:
             raise InputError(f"{source}: the weights cannot be copied ({refused})") from refused
-        restrict([*parents, draft], [source])
+        close_to_others(draft)
         draft.rename(out)
     return removed
 

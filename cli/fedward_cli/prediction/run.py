@@ -6,7 +6,7 @@ from importlib import import_module
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import output_folder, with_closed_parts
+from fedward_cli.folders.permissions import output_folder
 from fedward_cli.folders.trained_model import open_model
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.results import Predictions
@@ -23,7 +23,6 @@ def predict_with(model: Path, options: Options) -> Predictions:
     assert task is not None
     if options.masks and not trained.plan.data.lesion:
         raise InputError("--masks: applies to a classifier that was trained with --lesion; leave it out")
-    sources = [*options.inputs, options.masks] if options.masks else options.inputs
-    with output_folder(options.out, with_closed_parts(sources)):
+    with output_folder(options.out):
         import_module(f"fedward_cli.prediction.{task.name}").predict(trained, options)
     return Predictions(options.out, tuple(options.log.scans), tuple(options.log.warnings), tuple(options.log.patients))

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 from fedward_cli.cluster.gateway import copy_log
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import HOSPITAL_SYSTEM, output_folder
+from fedward_cli.folders.permissions import output_folder
 from fedward_cli.study.audit_summary import describe_site_event, write_summary
 from fedward_node.gateway.audit_log.audit import Verification, read_genesis, verify
 
@@ -44,8 +44,7 @@ def export_log(source: Path | str | None, out: Path, head: str | None) -> Verifi
             return replace(
                 verdict, broken=f"{verdict.broken}; the earlier export in {out} is kept, so use another --out"
             )
-        with output_folder(out, [source if isinstance(source, Path) else HOSPITAL_SYSTEM]):
-            out.mkdir(parents=True, exist_ok=True)
+        with output_folder(out):
             _copy_files(copy, out)
             write_summary(copy, verdict, out)
     return verdict

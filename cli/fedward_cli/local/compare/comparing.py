@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib.util import find_spec
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fedward_cli.data.copies import check_copies
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import output_folder, with_closed_parts
+from fedward_cli.folders.permissions import output_folder
 from fedward_cli.folders.run import Folder, locked_comparison
 from fedward_cli.installation import install_command
 from fedward_cli.jobs.automatic import configure_job
@@ -90,7 +90,7 @@ def compare(
     say = RecordingView(new_view(), printed).say
     if simulated_sites is None:
         _check_sites(request)
-    with output_folder(out, with_closed_parts(_datasets(request, simulated_sites))), locked_comparison(out):
+    with output_folder(out), locked_comparison(out):
         if simulated_sites is not None:
             request = with_simulated_sites(request, simulated_sites, out, say)
         has_own_policies = not request.folders().training
@@ -149,14 +149,6 @@ def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[
 def _unfinished(trainings: Sequence[Training], outcome: Outcome) -> list[str]:
     ended = {*map(str, outcome.completed), *outcome.failures}
     return [str(each) for each in trainings if str(each) not in ended]
-
-
-def _datasets(request: Request, simulated_sites: int | None) -> Iterator[Path]:
-    """Yield the user's own folders, from which a comparison is made."""
-    if simulated_sites is None:
-        yield from request.job().data_folders().values()
-    elif request.source:
-        yield request.source
 
 
 def _check_sites(request: Request) -> None:
