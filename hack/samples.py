@@ -15,6 +15,7 @@ from pathlib import Path
 
 import nibabel
 import numpy as np
+
 from hack import releases
 from hack.dicom_files import write_rtstruct, write_series
 from hack.freezing import NEUTRAL, freeze, origin

@@ -5,7 +5,7 @@ The warnings say what a job cannot keep of these weights, and which order it ass
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from fedward_autoconfig.inputs.channels import RGB
 from fedward_autoconfig.spec.draft import Draft, show_names
@@ -18,12 +18,6 @@ from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.initial_names import BACKGROUND, has_unnamed_classes, has_unnamed_regions, match_names
 from fedward_protocol.plan import Plan, Target
-
-_NAMING_FIELDS = {
-    "training.initialOutputs": "initial_outputs",
-    "training.initialChannels": "initial_channels",
-    "training.initialTargets": "initial_targets",
-}
 
 
 def name_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> None:
@@ -47,15 +41,6 @@ def name_targets(draft: Draft, earlier: Plan) -> None:
     if outputs(targets) != outputs(known):
         named = [Target(name=target.name, classes=target.classes) for target in known]
         inherit_field(draft, "training.initialTargets", named)
-
-
-def without_later_names(plan: Plan, begun: Plan, inherited: Collection[str]) -> Plan:
-    """Return `plan` without the `inherited` names that an earlier release left out of the stored plan `begun`."""
-    training = plan.training
-    for field, attribute in _NAMING_FIELDS.items():
-        if field in inherited and begun.value_of(field) is None:
-            training = training.model_copy(update={attribute: None})
-    return plan.model_copy(update={"training": training})
 
 
 def keeps_all_channels(plan: Plan) -> bool:

@@ -31,6 +31,7 @@ class Folder:
         self.out = out.resolve()
         self.run = self.out / "run"
         self.plan = self.run / "plan.json"
+        self.given = self.run / "given.json"
         self.attempt = self.run / "attempt.json"
         self.operator_key = self.run / "operator.pub"
         self.aggregator = self.run / "aggregator"

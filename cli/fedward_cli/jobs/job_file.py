@@ -4,22 +4,21 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fedward_autoconfig.initial_weights import without_later_names
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.records import Configuration
 from fedward_operator.api import FederatedSite, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.cautions import cautions, other_method, other_split
-from fedward_operator.hub.defaults import assumed_direction, with_defaults_of
+from fedward_operator.hub.defaults import assumed_direction
 from fedward_operator.hub.planning import (
     UnresolvableError,
     given_fields,
@@ -55,7 +54,8 @@ class JobFile:
         site_data: The statistics and findings of the sites' data; None if the data were not read yet.
         earlier: What is known about the weights of `model.initial`.
         inherited: The fields that the job has taken from `model.initial`.
-        as_in_0_3: The job with only the classes of `model.initial` inherited, for resuming a run of version 0.3.
+        before_inheriting: The job's spec without those fields; None if it has taken none.
+        begun: The run that the job resumes, whose plan supplies all that the job does not set.
         is_full_by_default: This command has just chosen the effort `full`, because the machine has a GPU.
         ancestors: The jobs that are known to have trained `model.initial`.
         has_earlier_cohorts: Whether the ancestors' patients are recorded on this machine, so that they keep their
@@ -73,7 +73,8 @@ class JobFile:
     site_data: SiteData | None = None
     earlier: EarlierModel | None = None
     inherited: tuple[str, ...] = ()
-    as_in_0_3: FederatedJob | None = None
+    before_inheriting: FederatedJobSpec | None = None
+    begun: BegunRun | None = None
     is_full_by_default: bool = False
     ancestors: tuple[Ancestor, ...] = ()
     has_earlier_cohorts: bool = False
@@ -106,11 +107,24 @@ class JobFile:
         return self.path.name == "train.py"
 
     def plan(self, uid: str = "00000000-0000-0000-0000-000000000000") -> Plan:
-        """Resolve the job's plan.
+        """Resolve the job's plan. That of a job which resumes a run equals the stored plan, unless the jobs differ.
 
         Raises:
             InputError: the job cannot become a plan.
         """
+        if self.begun is None:
+            return self._resolve(uid)
+        plan = self._resolve(self.begun.plan.job.uid)
+        if self.is_named_after_folder:
+            # Renaming that folder does not make it another job.
+            plan = plan.model_copy(update={"job": self.begun.plan.job})
+        return self.begun.with_given(plan, self.set_fields)
+
+    def resuming(self, begun: BegunRun | None) -> JobFile:
+        """Return the job as one that resumes a run, or as a new one for None."""
+        return replace(self, begun=begun)
+
+    def _resolve(self, uid: str) -> Plan:
         initial = self.job.spec.model.initial
         weights = _sha256(self.weights) if self.weights else initial.sha256 if initial else None
         job = self.job.model_copy(update={"metadata": self.job.metadata.model_copy(update={"uid": uid})})
@@ -120,25 +134,16 @@ class JobFile:
         except UnresolvableError as error:
             raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
 
-    def plan_to_resume(self, begun: Plan) -> Plan:
-        """Resolve the job's plan with the uid of the stored plan `begun`, and the defaults of that plan's release."""
-        plan = with_defaults_of(begun, self.plan(begun.job.uid), self.job.spec)
-        if self.is_named_after_folder:
-            # Renaming that folder does not make it another job.
-            plan = plan.model_copy(update={"job": begun.job})
-        plan = without_later_names(plan, begun, self.inherited)
-        if self.as_in_0_3 is not None and plan != begun:
-            with suppress(InputError):  # it is incomplete without what it inherits
-                older = replace(self, job=self.as_in_0_3, as_in_0_3=None).plan_to_resume(begun)
-                if (older.model, older.data, older.training) == (begun.model, begun.data, begun.training):
-                    return older
-        return plan
-
     def with_spec(self, spec: Mapping[str, Any]) -> JobFile:
         """Return a copy of this job file with another spec, which is given as camelCase JSON."""
         job = self.job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
         documents = tuple(each | {"spec": spec} if each["kind"] == "FederatedJob" else each for each in self.documents)
-        return replace(self, job=job, documents=documents)
+        return replace(self, job=job, documents=documents, before_inheriting=None)
+
+    @property
+    def set_fields(self) -> dict[str, Any]:
+        """The fields of the spec that the user or `model.auto` has set. All others are defaults, or inherited."""
+        return given_fields(self.before_inheriting or self.job.spec)
 
     @property
     def given(self) -> dict[str, Any]:

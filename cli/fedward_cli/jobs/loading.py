@@ -129,7 +129,7 @@ def _renamed(loaded: JobFile, name: str) -> JobFile:
     documents = tuple(
         each | {"metadata": {"name": name}} if each["kind"] == "FederatedJob" else each for each in loaded.documents
     )
-    return replace(loaded, job=job, documents=documents, as_in_0_3=None)
+    return replace(loaded, job=job, documents=documents)
 
 
 def _inheriting(loaded: JobFile) -> JobFile:
@@ -155,14 +155,14 @@ def _inheriting(loaded: JobFile) -> JobFile:
     if earlier is None:
         return loaded
     try:
-        with_classes = with_classes_of(loaded.job, earlier.plan)
         if loaded.job.spec.model.auto:
+            with_classes = with_classes_of(loaded.job, earlier.plan)
             return replace(loaded.with_spec(given_fields(with_classes.spec)), earlier=earlier)
         job, choices = configured(loaded.job, {}, has_gpu=False, earlier=earlier)
     except UnresolvableError as error:
         raise InputError(*(f"{loaded.path}: {finding}" for finding in error.findings)) from error
     inheriting = loaded.with_spec(given_fields(job.spec))
-    return replace(inheriting, earlier=earlier, inherited=inherited_fields(choices), as_in_0_3=with_classes)
+    return replace(inheriting, earlier=earlier, inherited=inherited_fields(choices), before_inheriting=loaded.job.spec)
 
 
 def _without_automatic_test(loaded: JobFile, earlier: EarlierModel | None) -> JobFile:

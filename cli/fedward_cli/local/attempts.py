@@ -10,6 +10,7 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, plan_fields
 from fedward_cli.folders.trained_model import after_move
+from fedward_cli.jobs.begun import BegunRun, write_given
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.outdated import has_data_of
 from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, parse, write_record
@@ -43,10 +44,11 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
     """
     last = None
     if folder.plan.exists():
-        before = folder.read_plan()
+        begun = BegunRun.read(folder)
+        before = begun.plan
         if folder.attempt.exists():
             last = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt))
-        plan = job.plan_to_resume(before)
+        plan = job.resuming(begun).plan()
         if plan != before:
             old = plan_fields(before.model_copy(update={"job": before.job}))  # with the defaults of newer fields
             new = plan_fields(plan)
@@ -59,7 +61,7 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
             )
         plan = before  # with the stored bytes, whose digest the journal contains
     else:
-        plan = job.plan(str(uuid.uuid4()))
+        plan = job.resuming(None).plan(str(uuid.uuid4()))
         if job.weights is not None:
             folder.weights.unlink(missing_ok=True)
             folder.weights.symlink_to(job.weights)
@@ -67,6 +69,7 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
         (folder.out / CONFIGURATION).unlink(missing_ok=True)
         if job.configuration:
             write_record(folder.out / CONFIGURATION, job.configuration)
+        write_given(folder, job.set_fields)
         write_file(folder.plan, plan.canonical())
     data = {site: str(job.data_folder(site)) for site in plan.sites}
     if last is not None and (replaced := _replaced_folders(folder, last, data)):

@@ -14,6 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import BASELINE_RUNS, Folder
 from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.folders.run_data import digests_folder
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.program_files import cohort_covers_labels
 from fedward_cli.local.attempts import has_same_data
@@ -68,8 +69,9 @@ def longer_plan(folder: Folder, job: JobFile) -> Plan | None:
     """Return the job's plan if it differs from the run in the folder only by more rounds."""
     if not folder.plan.exists() or not has_same_data(folder, job):
         return None
-    before = folder.read_plan()
-    plan = job.plan_to_resume(before)
+    begun = BegunRun.read(folder)
+    before = begun.plan
+    plan = job.resuming(begun).plan()
     rounds = plan.rounds.model_copy(update={"count": before.rounds.count})
     is_longer = 0 < before.rounds.count < plan.rounds.count
     return plan if is_longer and plan.model_copy(update={"rounds": rounds}) == before else None
@@ -139,7 +141,7 @@ def resume_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], s
 
 
 def _notices_corrections(folder: Folder, plan: Plan, site: str) -> bool:
-    """Return whether a site's cohort shows every change of its validation cases. One up to 0.11 does not."""
+    """Return whether a site's cohort shows every change of its validation cases. That needs their contents."""
     return cohort_covers_labels(plan) and any(member.content for member in cohort_of(folder, site).members)
 
 

@@ -6,6 +6,7 @@ import re
 import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.data.copies import changed_sources, check_copies
@@ -15,7 +16,8 @@ from fedward_cli.folders.permissions import OWNER_ONLY, create_private
 from fedward_cli.folders.run import Folder, is_in_use, runs_within
 from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.folders.trained_model import data_folders_of
-from fedward_cli.jobs.automatic import is_false_start, with_stored_choices
+from fedward_cli.jobs.automatic import has_begun, is_false_start, with_stored_choices
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.continuation import longer_plan, remove
@@ -150,11 +152,18 @@ def is_run_of(path: Path, job: JobFile) -> bool:
     """Return whether a folder holds an undamaged run of this job on the same data."""
     folder = Folder(path)
     try:
-        before = folder.read_plan()
+        begun = BegunRun.read(folder)
         explicit = with_stored_choices(job, path) or job
-        return explicit.plan_to_resume(before) == before and has_same_data(folder, explicit)
+        if begun.given is None and not _is_stopped_midway(path):
+            # An omitted option cannot be told from a changed default, and starting anew loses no work.
+            begun = replace(begun, given=begun.plan.model_dump(by_alias=True))
+        return explicit.resuming(begun).plan() == begun.plan and has_same_data(folder, explicit)
     except (OSError, InputError):
         return False
+
+
+def _is_stopped_midway(path: Path) -> bool:
+    return has_begun(path) and not Folder(path).model.exists()
 
 
 def _is_outdated(path: Path, job: JobFile) -> bool:

@@ -14,6 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_cli.folders.run import Folder, locked
 from fedward_cli.jobs.automatic import configure_job, has_begun
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.duration import announce_duration
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.guarantees import gaps_in_guarantee
@@ -93,7 +94,8 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
         if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
             view.say(f"warning: {warning}")
         is_new = not has_begun(folder.out)
-        job = configure_job(job, view.say, folder.out).check_local(is_new=is_new)
+        job = configure_job(job, view.say, folder.out)
+        job = job.resuming(None if is_new else BegunRun.read(folder)).check_local(is_new=is_new)
         check_copies(job.data_folders().values())
         job = with_forgotten_sites(job)
         found = job.site_data

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_protocol.plan import Plan, Training, metric_name
+from fedward_protocol.plan import Training, metric_name
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization
 from fedward_protocol.scores.known_metrics import Direction, direction_of, needs_direction
 
@@ -35,23 +35,6 @@ def training_of(spec: FederatedJobSpec) -> Training:
     if spec.built_in_task is None or training.normalization or is_implied:
         return training
     return training.model_copy(update={"normalization": default})
-
-
-def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:
-    """Make a regenerated `plan` comparable with `begun`, the plan with which the same job was started.
-
-    An earlier Fedward version may have made `begun` without some defaults that are filled in today. These are reset in
-    the result, unless `spec` sets them. The result also takes the ancestors of `begun`.
-    """
-    evaluation = plan.evaluation
-    if not _has_direction(spec) and begun.evaluation.direction == spec.evaluation.direction:
-        evaluation = evaluation.model_copy(update={"direction": spec.evaluation.direction})
-    training = plan.training
-    if spec.training.normalization is None and begun.training.normalization is None:
-        training = training.model_copy(update={"normalization": None})
-    if spec.training.coarse_profile is None and begun.training.coarse_profile is None:
-        training = training.model_copy(update={"coarse_profile": None})
-    return plan.model_copy(update={"evaluation": evaluation, "training": training, "ancestors": begun.ancestors})
 
 
 def _has_coarse_profile(spec: FederatedJobSpec) -> bool:

@@ -7,7 +7,6 @@ from tests.unit.autoconfig.classification import factories as classifiers
 from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, site
 
 from fedward.initial import load_initial
-from fedward_autoconfig.initial_weights import without_later_names
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_imaging.classification import exact_fit
 from fedward_operator.api.job import FederatedJob
@@ -81,15 +80,6 @@ def test_a_channel_keeps_its_weights_and_its_window_beside_a_new_one():
     assert plan.training.initial_channels == ("ct",)
     assert plan.training.normalization[1] == earlier.training.normalization[0]
     assert "must first adapt" not in warnings
-
-
-def test_a_job_that_an_earlier_release_began_is_resumed_without_the_names():
-    plan, _ = continued(plan_for(ORGANS), ORGANS)
-    begun = plan.model_copy(update={"training": plan.training.model_copy(update={"initial_outputs": None})})
-
-    assert without_later_names(plan, begun, ["training.initialOutputs"]) == begun
-    assert without_later_names(plan, begun, []) == plan
-    assert without_later_names(plan, plan, ["training.initialOutputs"]) == plan
 
 
 @pytest.mark.parametrize(

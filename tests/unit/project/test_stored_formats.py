@@ -21,6 +21,7 @@ from tests.unit.protocol.job_tokens import KEY, NOW, job_token
 
 from fedward_cli.data.copies import changed_sources, check_copies, sources_of
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.records import read_result
 from fedward_cli.study.checked_records import local_records
@@ -302,7 +303,7 @@ def test_the_example_jobs_load_and_resume_the_plans_that_the_release_made_of_the
         job = load_job(path)
         if needs_no_data(spec):
             stored = Plan.parse((written(version) / f"{path.name}.plan").read_bytes())
-            assert job.plan_to_resume(stored) == stored, path.name
+            assert job.resuming(BegunRun(stored)).plan() == stored, path.name
 
 
 @pytest.mark.parametrize("version", releases.each_since("0.2.0"))

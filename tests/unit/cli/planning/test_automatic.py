@@ -15,6 +15,7 @@ from tests.unit.node.trainer import program_agent as agent
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec, with_stored_choices
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.findings import describe_causes
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
@@ -62,7 +63,7 @@ def test_a_job_without_an_algorithm_resumes_a_run_with_fedavg_only_if_that_may_h
     write_record(out / CONFIGURATION, as_in_0_8)
 
     begun = Folder(out).read_plan()
-    assert with_stored_choices(job, out).plan_to_resume(begun) == begun
+    assert with_stored_choices(job, out).resuming(BegunRun(begun)).plan() == begun
 
 
 def test_effort_sets_the_length_of_automatic_jobs_only(tmp_path, command, documents):

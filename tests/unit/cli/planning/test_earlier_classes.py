@@ -12,6 +12,7 @@ from fedward_autoconfig.initial_weights import initial_class_cautions
 from fedward_cli.errors import InputError
 from fedward_cli.folders.bundles import WEIGHTS, write_files
 from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.outdated import reading_data
@@ -107,7 +108,7 @@ def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(wei
     data = plan.data.model_copy(update={"targets": (Target(name="diagnosis", classes=CLASSES),)})
     begun = plan.model_copy(update={"data": data, "training": Training(patch=(224, 224), penalties=(0.1,))})
 
-    assert job.plan_to_resume(begun) == begun != plan
+    assert job.resuming(BegunRun(begun)).plan() == begun != plan
     assert job.cautions(begun)[0].startswith("training.normalization of image is nonzero, but model.initial has")
 
 

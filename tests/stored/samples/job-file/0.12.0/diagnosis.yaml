@@ -1,0 +1,24 @@
+# Classification without code: predict the column `diagnosis` of each site's labels.csv.
+#
+# On a cluster, each hospital sets `share: statistics` for the dataset in its policy. No GPU is needed:
+#   kubectl apply -f examples/diagnosis.yaml
+# On this machine:
+#   fedward run examples/diagnosis.yaml --site north=sites/north --site south=sites/south
+apiVersion: fedward.io/v1alpha1
+kind: FederatedJob
+metadata:
+  name: diagnosis
+  namespace: research
+spec:
+  model:
+    auto: {effort: quick}             # a linear head on frozen features; full fine-tunes, on GPUs
+  data:
+    dataset: lesions
+    splitSeed: 0                      # keeps the split when you try another seed
+    targets:
+      - name: diagnosis               # with classes: [benign, malignant], the second is positive
+  waitForRepair: true                 # a failed hospital pauses the job instead of ending it
+  sites:
+    names: [north, south]
+  # aggregation: {secure: true}       # from three sites on: the hub receives only the sum of the gradients
+  # training: {differentialPrivacy: {targetEpsilon: 8}}   # the scores then leave with noise too
