@@ -45,6 +45,7 @@ def test_the_report_of_a_study_agrees_with_scikit_learn(federation, tmp_path, mo
     federation.fedward(federation.hub, "report", "study", "-n", RESEARCH, "--out", str(out))
     federation.hub.kubectl("delete", *job)
 
+    assert out.stat().st_mode & 0o777 == 0o700
     result = read_result(out)
     found = {(each.split, each.site, each.statistic == "gain"): each for each in result.scores if each.metric == "auc"}
     monkeypatch.setattr(study_program, "CASES", CASES)
