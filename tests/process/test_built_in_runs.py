@@ -19,9 +19,9 @@ from tests.unit.cli.trained_models import voxels
 from fedward_cli.data.phantom import Site, write_sites
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.loading import load_job
-from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_closed, read_result
 from fedward_node.gateway.audit_log.audit import verify
+from fedward_protocol.parsing.yaml_text import dump_all
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
 

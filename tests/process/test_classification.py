@@ -17,11 +17,11 @@ from tests.unit.imaging.classification.factories import published_backbone, writ
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.new_job import site_documents
-from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.records import read_result, read_rounds
 from fedward_imaging.training.pretrained import VARIABLE
 from fedward_protocol.classifier import show_threshold
+from fedward_protocol.parsing.yaml_text import dump_all
 from fedward_server.export import reading
 
 pytestmark = [

@@ -17,8 +17,8 @@ from tests.unit.cli.report.shown_findings import assert_same_findings
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.loading import load_job
-from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_result
+from fedward_protocol.parsing.yaml_text import dump_all
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
 

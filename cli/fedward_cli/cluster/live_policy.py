@@ -11,12 +11,12 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_cli.cluster.kubectl import Kubectl, find, listed
-from fedward_cli.jobs import yaml_text
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.diagnosis import Level, ObjectProblem
 from fedward_operator.manifests import Manifest
 from fedward_protocol import text
+from fedward_protocol.parsing import yaml_text
 
 _RELEASE = "meta.helm.sh/release-name"
 _FLUX_NAMESPACE = "helm.toolkit.fluxcd.io/namespace"

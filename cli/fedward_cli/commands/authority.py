@@ -25,7 +25,7 @@ def register(app: typer.Typer) -> None:
 def show_authority(namespace: HubNamespace = "fedward") -> None:
     """Show the trusted CAs, and the sites that have not received them yet."""
     from fedward_cli.cluster.authority import Rotation
-    from fedward_cli.jobs.yaml_text import dump_all
+    from fedward_protocol.parsing.yaml_text import dump_all
 
     typer.echo(dump_all([Rotation(namespace, datetime.now(UTC)).document()]), nl=False)
 

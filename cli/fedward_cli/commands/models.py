@@ -126,8 +126,8 @@ def resend(
 
     fedward models resend liver --site north -n research | kubectl apply -f -
     """
-    from fedward_cli.jobs.yaml_text import dump_all
     from fedward_cli.models.resend import delivery_job, find_completed
+    from fedward_protocol.parsing.yaml_text import dump_all
 
     job, plan = find_completed(name, namespace)
     typer.echo(dump_all([delivery_job(job, plan, site)]), nl=False)

@@ -9,8 +9,8 @@ from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.yaml_text import MAX_NBYTES, YamlError, load_all
 from fedward_imaging.importing.rules import Rules, SeriesFilter, SeriesRule
+from fedward_protocol.parsing.yaml_text import MAX_NBYTES, YamlError, load_all
 
 
 def load_rules(path: Path) -> Rules:

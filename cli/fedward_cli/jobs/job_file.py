@@ -11,7 +11,6 @@ from typing import Any
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_cli.errors import InputError
-from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.records import Configuration
@@ -29,6 +28,7 @@ from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
+from fedward_protocol.parsing import yaml_text
 from fedward_protocol.plan import Ancestor, Plan, Script
 from fedward_protocol.privacy.composition import planned_loss
 from fedward_protocol.reasons import Reason, describe

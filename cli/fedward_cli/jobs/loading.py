@@ -17,7 +17,6 @@ from pydantic import BaseModel, ValidationError
 from fedward_autoconfig.inheritance import inherited_fields
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_cli.errors import InputError
-from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import new_job, site_documents
 from fedward_cli.jobs.overrides import Override, apply_overrides, origin_of
@@ -34,6 +33,7 @@ from fedward_operator.hub.planning import (
     show_path,
     without_automatic_test,
 )
+from fedward_protocol.parsing import yaml_text
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.plan.model import BATCH_NORMS
 from fedward_protocol.tasks import task_of_job

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs import yaml_text
+from fedward_protocol.parsing import yaml_text
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,6 @@ from fedward_cli.jobs.portability import file_notes
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
-from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.chosen_model import describe_chosen_model, is_chosen
 from fedward_cli.local.preparation import estimated_preparation, memory_warnings
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment, preloaded, running_shared_server
@@ -32,6 +31,7 @@ from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.withheld_scores import Outlook
+from fedward_protocol.parsing.yaml_text import dump_all
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.plan.applicability import fields_ignored_by_bundles
 from fedward_protocol.privacy.required_filters import added_filter_warning

@@ -12,8 +12,8 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, ConfigDict, Field, StrictInt, ValidationError
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.overrides import Override, parse_override
+from fedward_protocol.parsing import yaml_text
 from fedward_protocol.plan.effects import SplitEffect, fields_where
 from fedward_protocol.text import listed
 

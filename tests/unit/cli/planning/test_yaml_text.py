@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedward_cli.jobs.loading import load_job
-from fedward_cli.jobs.yaml_text import YamlError, dump_all, load_all
+from fedward_protocol.parsing.yaml_text import YamlError, dump_all, load_all
 
 AMBIGUOUS = ["1e-3", "no", "y", "N", "False", "010", "0o17", "0X1F", "1_000", "12:30", "2024-01-01", "~", "=", ".5", ""]
 ALIASES = "a0: &a0 [x]\n" + "".join(f"a{n}: &a{n} [{f'*a{n - 1}, ' * 10}]\n" for n in range(1, 11))

@@ -27,13 +27,13 @@ from tests.unit.operator.site.conftest import policy
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.jobs.subgroups import subgroup_warnings
-from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import Result, Segmentation
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.study.review import review
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.job_token import EvaluationLimits
+from fedward_protocol.parsing.yaml_text import dump_all
 from fedward_protocol.tasks import SEGMENTATION, TASKS
 
 __all__ = ["hub", "make_site", "model", "site"]
