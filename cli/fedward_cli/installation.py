@@ -13,11 +13,11 @@ from urllib.parse import unquote, urlsplit
 
 from fedward_cli.errors import InputError
 
-_IMAGING = ("numpy", "nibabel", "scipy", "PIL", "nrrd", "SimpleITK", "tifffile")
+_IMAGING = ("numpy", "nibabel", "scipy", "PIL", "nrrd", "SimpleITK", "tifffile", "imagecodecs")
 _OF_UNIX = ("fcntl", "resource", "pwd", "grp", "termios")
 _MODULES = {
     "cli": ("typer", "rich", "ruamel", "yaml", "jinja2", "tensorboard", "prometheus_client", "zstandard", *_IMAGING),
-    "dicom": ("pydicom", "dicomweb_client"),
+    "dicom": ("pydicom", "requests"),
     "node": ("torch", "monai", "safetensors", "ignite"),
     "phantom": ("nilearn", "nibabel", "scipy"),
     "tracking": ("mlflow",),

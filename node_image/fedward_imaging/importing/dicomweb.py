@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-import io
+import json
 import logging
 import random
 import re
@@ -11,7 +11,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from email.message import Message
 from email.utils import mktime_tz, parsedate_tz
 from functools import partial
 from http import HTTPStatus
@@ -20,19 +21,36 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 import requests
-from dicomweb_client.web import DICOMwebClient
+from pydicom import dcmread
+from pydicom.dataelem import RawDataElement
+from pydicom.uid import DeflatedExplicitVRLittleEndian
 
+from fedward_imaging.dicom.attributes import PIXEL_TAGS, UNDEFINED_LENGTH, Attributes, parse, transfer_syntax
 from fedward_imaging.dicom.documents import is_document, is_document_series
+from fedward_imaging.dicom.errors import DicomError, parsing
+from fedward_imaging.importing.multipart import only_part
 from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_protocol.files import replacing
 
 T = TypeVar("T")
 
+_log = logging.getLogger(__name__)
+
 _PAGE = 200
 """The number of search results in a page. Azure refuses more."""
 _CONNECTIONS = 4
 _TIMEOUT_SECONDS = (10, 120)
-_MAX_WAIT_SECONDS = 60
+_MAX_BACKOFF_SECONDS = 60
+_PATIENCE_SECONDS = 3600
+"""The longest wait that a PACS may ask for. For throttling, it is the sum of one request's waits."""
+_PARSING = threading.Lock()
+"""Serialises `parsing`, which changes the process's filters of warnings."""
+_CHUNK_BYTES = 1 << 20
+_MAX_PAGE_BYTES = 16 << 20
+_JSON = "application/dicom+json, application/json"
+_DICOM = 'multipart/related; type="application/dicom"; transfer-syntax=*'
+_UID = re.compile(r"[0-9A-Za-z][0-9A-Za-z._-]{0,127}")
+"""What may become part of an address. DICOM allows only 64 digits and dots, but some anonymisers write more."""
 _FAILURES_IN_A_ROW = 3
 """After so many failed studies, the PACS is tested for an outage, and retries are brief until a file arrives."""
 _BRIEF_WAIT_SECONDS = 1
@@ -40,7 +58,7 @@ _PROBED_STUDIES = 3
 _NO_STUDY = "2.25.1"
 """A valid UID that no study has. A search for it tests the PACS without depending on any study."""
 _MAX_RENEWALS = 3
-_TRANSIENT = frozenset({408, 429, 500, 502, 503, 504})
+_TRANSIENT = frozenset({408, 500, 502, 503, 504})
 _SERIES_UID = "0020000E"
 _INSTANCE_UID = "00080018"
 _MODALITY = "00080060"
@@ -79,6 +97,47 @@ class _Series(NamedTuple):
     files: int
 
 
+class _Client(NamedTuple):
+    """One thread's connection to a PACS. `verify` is the file of trusted authorities, or None for the usual ones."""
+
+    url: str
+    session: requests.Session
+    verify: str | None
+
+    def get(self, path: str, accept: str, query: dict[str, str | int]) -> requests.Response:
+        """Return a successful response whose body has not been read yet."""
+        response = self.session.get(
+            f"{self.url}/{path}",
+            params=query,
+            headers={"Accept": accept},
+            stream=True,
+            timeout=_TIMEOUT_SECONDS,
+            verify=self.verify,  # REQUESTS_CA_BUNDLE would take precedence over session.verify
+        )
+        if not response.ok:
+            response.close()
+        response.raise_for_status()
+        return response
+
+    def search(self, path: str, **query: str | int) -> list[dict[str, Any]]:
+        """Return one page of a search's results."""
+        content = b""
+        with self.get(path, _JSON, query) as response:
+            for chunk in response.iter_content(_CHUNK_BYTES):
+                content += chunk
+                if len(content) > _MAX_PAGE_BYTES:
+                    raise _StudyError(f"a page of search results exceeds {_MAX_PAGE_BYTES >> 20} MiB; {_EXPORT}")
+        content = content.strip()
+        try:
+            # Names in another encoding do no harm, because only UIDs and numbers are used.
+            found = json.loads(content.decode(errors="replace") or "[]")
+        except ValueError as error:
+            if content.startswith(b"["):
+                raise EOFError from error
+            raise
+        return [found] if isinstance(found, dict) else list(found)  # some servers omit the list around one result
+
+
 class _PasswordGuard(requests.adapters.HTTPAdapter):  # type: ignore[misc]
     """An HTTP adapter that calls `check` before it sends credentials over an unencrypted connection.
 
@@ -102,7 +161,7 @@ class Pacs:
         url: the service's root, such as https://pacs.example.org/dicom-web.
         token: returns the bearer token. It is called for each request, because tokens expire.
         ca_file: the authorities to trust instead of the public ones.
-        retries: how often a failed request is repeated.
+        retries: how often a failed request is repeated. One that the PACS has throttled does not count as failed.
         check_http_password: called before a password from ~/.netrc crosses the network unencrypted. It raises a
             CannotImportError to prevent that.
     """
@@ -124,7 +183,7 @@ class Pacs:
         self._retries = retries
         self._failures = 0
         self._of_thread = threading.local()
-        logging.getLogger("dicomweb_client").setLevel(logging.ERROR)  # it warns of each further page
+        self._is_stopping = False
         if self.exposes_password:
             check_http_password()
 
@@ -145,7 +204,9 @@ class Pacs:
             CannotImportError: the PACS refuses access, or is down.
         """
         folder.mkdir(0o700, parents=True, exist_ok=True)
-        with ThreadPoolExecutor(_CONNECTIONS) as threads:
+        self._is_stopping = False
+        with ThreadPoolExecutor(_CONNECTIONS) as threads, ExitStack() as leaving:
+            leaving.callback(self._stop_waiting)
             for done, study in enumerate(studies, 1):
                 try:
                     files = list(threads.map(partial(self._fetch, folder, study), self._instances(study, report)))
@@ -158,6 +219,9 @@ class Pacs:
                     self._failures = 0
                     yield from files
                 progress("downloading studies", len(studies))
+
+    def _stop_waiting(self) -> None:
+        self._is_stopping = True
 
     def _stop_if_down(self, error: _UnavailableError, remaining: Sequence[str]) -> None:
         """Raise a CannotImportError if a study's failure is due to the whole PACS."""
@@ -223,7 +287,7 @@ class Pacs:
             return 0
         return len(instances)
 
-    def _all_pages(self, search: Callable[[int, DICOMwebClient], list[T]]) -> tuple[set[T], bool]:
+    def _all_pages(self, search: Callable[[int, _Client], list[T]]) -> tuple[set[T], bool]:
         """Return all results of a search, and whether an empty page confirmed their end.
 
         A short page confirms nothing, because servers cap pages.
@@ -242,35 +306,57 @@ class Pacs:
         path = folder / study / f"{name}.dcm"
         if not path.exists():
             try:
-                content = self._request(partial(_retrieve, study, *uids))
+                self._request(partial(_retrieve, study, *uids, path))
             except _StudyError as error:
                 error.series = uids[0]
                 raise
             self._failures = 0
-            with replacing(path, 0o600) as file:
-                file.write(content)
         return path
 
-    def _request(self, call: Callable[[DICOMwebClient], T], *, may_retry: bool = True) -> T:
-        """Make a request, with retries. The library's own retries miss a response that breaks off."""
+    def _request(self, call: Callable[[_Client], T], *, may_retry: bool = True) -> T:
+        """Make a request, and repeat it after a failure that may pass."""
         attempt = 0
         renewals = 0
+        throttled_seconds = 0.0
         while True:
             try:
                 return call(self._client())
-            except requests.RequestException as error:
+            except (requests.RequestException, EOFError) as error:
                 if renewals < _MAX_RENEWALS and self._has_newer_token(error):
                     renewals += 1
                     continue
+                if _status_of(error) == HTTPStatus.TOO_MANY_REQUESTS:
+                    throttled_seconds += self._wait_while_throttled(error, throttled_seconds)
+                    continue
                 wait = _wait_after(error, attempt) if may_retry else None
-                if wait is None or attempt == self._retries or not self._is_worth_waiting(error, wait):
+                if wait is None or attempt == self._retries or not self._is_worth_waiting(wait):
                     raise self._explain(error) from error
-            except CannotImportError:
+            except (CannotImportError, _StudyError, OSError):  # other OSErrors are those of the disk
                 raise
             except Exception as error:  # a malformed response makes its parser raise anything
                 raise self._explain(error) from error
-            time.sleep(wait)
+            self._wait(wait)
             attempt += 1
+
+    def _wait_while_throttled(self, error: Exception, waited: float) -> float:
+        """Wait as long as the PACS asks, or else twice as long each time, and return the seconds."""
+        seconds = max(_requested_seconds(error) or 0, min(waited + 0.5, _MAX_BACKOFF_SECONDS))
+        if waited + seconds > _PATIENCE_SECONDS:
+            raise CannotImportError(
+                f"{self._url} limits requests (HTTP 429) for more than an hour; run again later to resume"
+            ) from error
+        self._wait(seconds)
+        return seconds
+
+    def _wait(self, seconds: float) -> None:
+        if seconds >= _MAX_BACKOFF_SECONDS:
+            _log.warning("the PACS is busy, so a request waits for %d s", seconds)
+        # In short steps, because an import that is interrupted waits for its threads.
+        while seconds > 0:
+            if self._is_stopping:
+                raise CannotImportError("the download has been stopped")
+            time.sleep(min(seconds, 1))
+            seconds -= 1
 
     def _has_newer_token(self, error: Any) -> bool:
         """Return whether a request was refused for a token that has been replaced since."""
@@ -278,34 +364,32 @@ class Pacs:
             return False
         return error.response.request.headers.get("Authorization") not in (None, f"Bearer {self._token()}")
 
-    def _is_worth_waiting(self, error: Exception, seconds: float) -> bool:
+    def _is_worth_waiting(self, seconds: float) -> bool:
         """Return whether to wait for a retry. An archive that is offline must not cost minutes for each study."""
-        is_throttled = _status_of(error) == HTTPStatus.TOO_MANY_REQUESTS
-        return is_throttled or self._failures < _FAILURES_IN_A_ROW or seconds <= _BRIEF_WAIT_SECONDS
+        return seconds <= (_PATIENCE_SECONDS if self._failures < _FAILURES_IN_A_ROW else _BRIEF_WAIT_SECONDS)
 
-    def _client(self) -> DICOMwebClient:
+    def _client(self) -> _Client:
         if not hasattr(self._of_thread, "client"):
             session = requests.Session()
             session.mount("http://", _PasswordGuard(self._check_http_password))
             if self._token:
                 session.auth = partial(_authorise, self._token)
-            if self._ca_file:  # REQUESTS_CA_BUNDLE would take precedence over session.verify
-                session.get = partial(session.get, verify=str(self._ca_file))
-            self._of_thread.client = DICOMwebClient(self._url, session, permissive_uid=True, timeout=_TIMEOUT_SECONDS)
-            self._of_thread.client.set_http_retry_params(retry=False)
-        client: DICOMwebClient = self._of_thread.client
+            self._of_thread.client = _Client(self._url, session, str(self._ca_file) if self._ca_file else None)
+        client: _Client = self._of_thread.client
         return client
 
     def _explain(self, error: Exception) -> Exception:
         if isinstance(error, requests.exceptions.SSLError):
             return CannotImportError(f"TLS with {self._url} failed; check the host's name, and give its --ca-file")
+        if isinstance(error, EOFError | requests.exceptions.ChunkedEncodingError):
+            return _UnavailableError("a response of the PACS breaks off; run again to resume")
         if isinstance(error, requests.ConnectionError):
             return _DisconnectedError("the PACS closes the connection; run again to resume")
         if isinstance(error, requests.Timeout):
             return _UnavailableError("the PACS does not respond in time; run again to resume")
         if not isinstance(error, requests.HTTPError):
             kind = type(error).__name__
-            return _StudyError(f"a response is incomplete or not DICOMweb ({kind}); check the address, and run again")
+            return _StudyError(f"a response is not DICOMweb ({kind}); check the address, and run again")
         status = error.response.status_code
         if status == HTTPStatus.UNAUTHORIZED:
             return CannotImportError(
@@ -346,39 +430,50 @@ def _wait_after(error: Any, attempt: int) -> float | None:
     """Return the seconds until the next attempt, or None if it would fail in the same way."""
     if isinstance(error, requests.exceptions.SSLError | ValueError) and "EOF" not in str(error):
         return None
-    wait = 0.5 * 2.0**attempt
-    if isinstance(error, requests.HTTPError):
-        if error.response.status_code not in _TRANSIENT:
-            return None
-        requested = error.response.headers.get("Retry-After", "")
-        if requested.isdecimal():
-            wait = float(requested)
-        elif date := parsedate_tz(requested):
-            with suppress(ValueError, OverflowError):  # the year is out of range
-                wait = max(wait, mktime_tz(date) - time.time())
-    return min(wait, _MAX_WAIT_SECONDS)
+    if _status_of(error) not in (None, *_TRANSIENT):
+        return None
+    requested = _requested_seconds(error)
+    return min(0.5 * 2.0**attempt, _MAX_BACKOFF_SECONDS) if requested is None else requested
 
 
-def _count_instances(study: str, client: DICOMwebClient) -> int | None:
+def _requested_seconds(error: Any) -> float | None:
+    """Return the wait that a response asks for in its header Retry-After, if it does."""
+    requested = error.response.headers.get("Retry-After", "") if _status_of(error) else ""
+    if requested.isdecimal():
+        return float(requested)
+    if date := parsedate_tz(requested):
+        with suppress(ValueError, OverflowError):  # the year is out of range
+            seconds = mktime_tz(date) - time.time()
+            return seconds if seconds > 0 else None  # the clocks differ
+    return None
+
+
+def _count_instances(study: str, client: _Client) -> int | None:
     """Return how many files the server states for a study: 0 if it states none, None if it lacks the study."""
-    found = client.search_for_studies(search_filters={"StudyInstanceUID": study}, fields=[_INSTANCE_COUNT])
+    found = client.search("studies", StudyInstanceUID=study, includefield=_INSTANCE_COUNT)
     if not found:
         return None
     return _count(found[0], _INSTANCE_COUNT) if len(found) == 1 else 0
 
 
-def _list_series(study: str, offset: int, client: DICOMwebClient) -> list[_Series]:
-    page = client.search_for_series(study, limit=_PAGE, offset=offset, fields=[_SERIES_INSTANCE_COUNT])
+def _list_series(study: str, offset: int, client: _Client) -> list[_Series]:
+    page = client.search(f"studies/{study}/series", includefield=_SERIES_INSTANCE_COUNT, limit=_PAGE, offset=offset)
     return [
-        _Series(str(each[_SERIES_UID]["Value"][0]), _text(each, _MODALITY), _count(each, _SERIES_INSTANCE_COUNT))
-        for each in page
+        _Series(_uid(each, _SERIES_UID), _text(each, _MODALITY), _count(each, _SERIES_INSTANCE_COUNT)) for each in page
     ]
 
 
-def _list_instances(study: str, series: str, offset: int, client: DICOMwebClient) -> list[tuple[str, str]]:
+def _list_instances(study: str, series: str, offset: int, client: _Client) -> list[tuple[str, str]]:
     """Return the UID of each file, and that of its class or ""."""
-    page = client.search_for_instances(study, series, limit=_PAGE, offset=offset)
-    return [(str(each[_INSTANCE_UID]["Value"][0]), _text(each, _SOP_CLASS)) for each in page]
+    page = client.search(f"studies/{study}/series/{series}/instances", limit=_PAGE, offset=offset)
+    return [(_uid(each, _INSTANCE_UID), _text(each, _SOP_CLASS)) for each in page]
+
+
+def _uid(result: dict[str, Any], tag: str) -> str:
+    uid = _text(result, tag).rstrip("\0 ")
+    if not _UID.fullmatch(uid):
+        raise _StudyError(f"the PACS lists a series or file without a valid UID; {_EXPORT}")
+    return uid
 
 
 def _text(result: dict[str, Any], tag: str) -> str:
@@ -391,10 +486,43 @@ def _count(result: dict[str, Any], tag: str) -> int:
     return int(counts[0] or 0) if counts else 0
 
 
-def _retrieve(study: str, series: str, instance: str, client: DICOMwebClient) -> bytes:
-    dataset = client.retrieve_instance(study, series, instance)
-    if dataset.SOPInstanceUID != instance:
-        raise ValueError("another instance")
-    content = io.BytesIO()
-    dataset.save_as(content)
-    return content.getvalue()
+def _retrieve(study: str, series: str, instance: str, path: Path, client: _Client) -> None:
+    """Store a file's bytes unchanged. Nothing is stored unless all of them arrive."""
+    address = f"studies/{study}/series/{series}/instances/{instance}"
+    with client.get(address, _DICOM, {}) as response, replacing(path, 0o600) as file:
+        headers = Message()
+        headers["Content-Type"] = response.headers.get("Content-Type", "")
+        if headers.get_content_type() not in ("multipart/related", "application/dicom"):
+            raise ValueError("no DICOM")
+        boundary = headers.get_boundary()
+        chunks = response.iter_content(_CHUNK_BYTES)
+        # Behind a proxy, HTTP need not show that a response has broken off. Only the closing boundary does.
+        file.writelines(only_part(chunks, boundary) if boundary else chunks)
+        file.flush()
+        draft = Path(file.name)
+        if not boundary and "Content-Length" not in response.headers and not _is_whole(draft):
+            raise EOFError
+        if _instance_uid_of(draft) != instance:
+            raise ValueError("another instance")
+
+
+def _is_whole(path: Path) -> bool:
+    """Return whether a file's last element ends with the file. Some servers send a file without boundaries."""
+    try:
+        with _PARSING, parsing(), path.open("rb") as file:
+            dataset = dcmread(file, defer_size=_CHUNK_BYTES, force=True)
+            # pydicom accepts a short value, and drops compressed pixels that lack their end.
+            last = dataset.get_item(max(dataset.keys()), keep_deferred=True)
+    except DicomError:
+        return False
+    if "BitsAllocated" in dataset and not any(tag in dataset for tag in PIXEL_TAGS):
+        return False
+    is_deflated = transfer_syntax(dataset) == DeflatedExplicitVRLittleEndian
+    if is_deflated or not isinstance(last, RawDataElement) or last.length == UNDEFINED_LENGTH:
+        return True  # its end is marked, and has been found
+    return last.value_tell + last.length == path.stat().st_size
+
+
+def _instance_uid_of(path: Path) -> str:
+    with _PARSING, parsing(), path.open("rb") as file:
+        return Attributes(parse(file, lambda tag, *_: tag > int(_INSTANCE_UID, 16))).text("SOPInstanceUID")
