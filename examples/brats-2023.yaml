@@ -113,6 +113,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/north}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -121,6 +122,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/south}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -129,6 +131,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/east}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -137,6 +140,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/west}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -145,6 +149,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-5}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -153,6 +158,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-6}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -161,6 +167,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-7}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -169,6 +176,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-8}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -177,6 +185,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-9}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -185,6 +194,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-10}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -193,6 +203,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-11}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -201,6 +212,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-12}}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -209,3 +221,4 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/brats-2023/site-13}}
+  privacy: {exactResults: true}

@@ -39,6 +39,7 @@ apiVersion: fedward.io/v1alpha1
 kind: FederatedSite
 metadata: {name: south}
 ---
+# No figure of fewer than five patients leaves by default, and these hospitals have smaller groups.
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
 metadata: {name: north}
@@ -46,6 +47,7 @@ spec:
   datasets:
     - name: spleen
       volume: {hostPath: {path: ../data/volumes/north}}
+  privacy: {exactResults: true, minCases: 0}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -54,3 +56,4 @@ spec:
   datasets:
     - name: spleen
       volume: {hostPath: {path: ../data/volumes/south}}
+  privacy: {exactResults: true, minCases: 0}

@@ -38,7 +38,8 @@ def write_job(
     names = [f"site-{number:02}" for number in range(sites)]
     documents = list(site_documents(dict.fromkeys(names, folder), "bench"))
     for number, policy in enumerate(each for each in documents if each["kind"] == "SitePolicy"):
-        policy["spec"] |= (policies or {}).get(number, {})
+        further = (policies or {}).get(number, {})
+        policy["spec"] |= {**further, "privacy": policy["spec"]["privacy"] | further.get("privacy", {})}
     spec = {
         "model": {"network": {"name": "SegResNet"}},
         "data": {"dataset": "bench"},

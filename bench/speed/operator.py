@@ -36,6 +36,7 @@ CREATED = (
     *("/apis/networking.k8s.io/v1/networkpolicies", "/apis/batch/v1/jobs", f"{GROUP}/sitejobs"),
 )
 """Collections in which the operator creates objects for a job."""
+_WITHOUT_GPUS = {name: POLICY[name] for name in ("datasets", "approval", "privacy")}
 
 
 def rows(part: str = "all", release: str | None = None) -> Iterator[Row]:
@@ -104,7 +105,7 @@ def burst(federation: Federation) -> Iterator[Row]:
 
 def start(federation: Federation) -> Iterator[Row]:
     """Measure the time from applying a job to the creation of each site's trainer pod."""
-    sites = start_sites(federation, 20, {"datasets": POLICY["datasets"], "concurrency": 100})
+    sites = start_sites(federation, 20, _WITHOUT_GPUS | {"concurrency": 100})
     api, seconds = Api(federation.hospital.admin_kubeconfig), list[float]()
     for number in range(1, 6):
         time.sleep(10)
@@ -121,7 +122,7 @@ def start(federation: Federation) -> Iterator[Row]:
 def shared_sites(federation: Federation) -> Iterator[Row]:
     """Let 10 sites with one slot each approve 20 jobs in random order. A job ends once all its trainers run."""
     chance = random.Random(0)
-    sites = start_sites(federation, 10, {"datasets": POLICY["datasets"], "approval": "manual"})
+    sites = start_sites(federation, 10, _WITHOUT_GPUS | {"approval": "manual"})
     jobs = {f"job-{number}": chance.sample(sites, chance.randint(2, 5)) for number in range(20)}
     for name, chosen in jobs.items():
         federation.submit(name, chosen, resources={"memory": "1Gi"})

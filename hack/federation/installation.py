@@ -274,6 +274,8 @@ def policy(site: Site) -> dict[str, Any]:
                 "share": "counts",
             }
         ],
+        "approval": "automatic",
+        "privacy": {"exactResults": True, "minCases": 0},
         "concurrency": 2,
         "stateVolume": {"size": "500Mi"},
         "limits": {"cpu": "500m", "memory": "4Gi"},
@@ -283,7 +285,8 @@ def policy(site: Site) -> dict[str, Any]:
         spec |= {"gpus": {"resource": GPU, "count": 1}, "cpuFallback": True}
     elif site.name == "south":
         # Bounds the norm of the updates; the gateway rewrites them.
-        spec |= {"cpuFallback": True, "privacy": {"requiredFilters": [{"name": "normClip", "maxNorm": 50}]}}
+        spec["privacy"]["requiredFilters"] = [{"name": "normClip", "maxNorm": 50}]
+        spec["cpuFallback"] = True
     return spec
 
 

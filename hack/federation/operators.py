@@ -38,6 +38,8 @@ POLICY = {
     "datasets": [{"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": "scans"}}}],
     "gpus": {"count": 1, "nodeSelector": {"type": "kwok"}},
     "concurrency": 4,
+    "approval": "automatic",
+    "privacy": {"exactResults": True, "minCases": 0},
 }
 """The default policy of the tests' hospitals."""
 

@@ -96,7 +96,13 @@ class Trial:
         return self.common_values | {
             "crds": {"enabled": False},  # the hub's release has them
             "gateway": {"state": {"size": "1Gi"}, "audit": {"size": "1Gi"}},
-            "policy": {"datasets": [dataset], "approval": "automatic", "stateVolume": {"size": "1Gi"}},
+            "policy": {
+                "datasets": [dataset],
+                # The patients are made up, and too few for the default minCases.
+                "privacy": {"exactResults": True, "minCases": 0},
+                "approval": "automatic",
+                "stateVolume": {"size": "1Gi"},
+            },
         }
 
 

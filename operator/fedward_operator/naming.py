@@ -63,6 +63,8 @@ PRIVACY_LOSS = "fedward.io/privacy-loss"
 """On the ConfigMap of a plan: the ε that it gives each patient."""
 INSPECT = "fedward.io/inspect"
 """On a SitePolicy: changing the value starts a new inspection of all datasets."""
+DEFAULTED = "fedward.io/defaulted"
+"""On a SitePolicy: the fields that the chart has filled in, because the hospital's values leave them out."""
 RENEW_STATISTICS = "fedward.io/renew-statistics"
 """On a SitePolicy: the code of one change of a dataset's statistics, which the hospital lets the hub see."""
 
@@ -78,6 +80,8 @@ TRUSTED = "fedward.io/believed"
 """On a site's Lease: fingerprint of the CAs that the site trusts."""
 
 RENEW_AFTER = "fedward.io/renew-after"
+SAFE_DEFAULTS = "fedward.io/safe-defaults"
+"""On the Secret with a job token: the job started under 0.13 or later, so all of a policy's defaults apply to it."""
 AUTHORITY = "fedward.io/authority"
 """Fingerprint of the trusted CAs, on certificates' Secrets and on the sites' Leases."""
 

@@ -117,7 +117,7 @@ class StudyScope(Frozen):
 
 
 class TokenSubject(Frozen):
-    """The fields of a job token that a trainer reads. Others are ignored, so later versions' tokens can be read too."""
+    """The fields of a job token that are read without a key. Others are ignored, such as those of later versions."""
 
     model_config = ConfigDict(extra="ignore")
 
@@ -128,6 +128,8 @@ class TokenSubject(Frozen):
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
     patient_budget: object = Field(None, exclude=True)
     """A trainer needs only whether there is one."""
+    noisy_scores: bool = Field(False, exclude=True)
+    approval: object = Field(None, exclude=True)
 
 
 class JobToken(Frozen):
@@ -152,6 +154,8 @@ class JobToken(Frozen):
     """The filters of the hospital's policy and of its dataset, applied after whatever the plan asks for."""
     budget: Budget | None = None
     patient_budget: PatientBudget | None = Field(None, exclude_if=lambda value: value is None)
+    noisy_scores: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether exact scores stay at the site. A `patient_budget` implies that, unless the job started before 0.13."""
     same_patients: tuple[Name, ...] = Field((), exclude_if=lambda value: not value)
     """The other datasets whose privacy losses count towards these budgets."""
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)

@@ -143,23 +143,6 @@ def test_a_site_takes_the_details_of_its_proxy_and_hub():
 
 
 @pytest.mark.parametrize(
-    ("general", "own", "warnings"),
-    [
-        ({}, {}, 2),
-        ({"approval": "manual", "privacy": {"minCases": 5}}, {}, 0),
-        ({"approval": "manual"}, {"privacy": {"minCases": 5}}, 0),
-        ({"approval": "manual", "privacy": {"minCases": 5}}, {"approval": "automatic"}, 1),
-    ],
-)
-def test_the_notes_warn_of_a_policy_without_approval_or_min_cases(general, own, warnings):
-    values = json.dumps({"imageRegistry": "ours", "policy": {"datasets": [{"name": "liver", **own}], **general}})
-    command = ("install", "site", CHARTS["site"], "--dry-run=client", "--values", VALUES / "site/defaults.yaml")
-    notes = run(*command, "--values", "-", given=values).partition("NOTES:")[2]
-    assert notes.count("Warning: ") == warnings
-    assert ("Each job waits" in notes) == ((general | own).get("approval") == "manual")
-
-
-@pytest.mark.parametrize(
     ("policy", "field"),
     [
         ({"privacy": {"minCase": 20}}, "policy.privacy.minCase"),

@@ -48,7 +48,7 @@ class Invitation:
 
     def start(self):
         """Start the operator of a hospital that has only this invitation; return it and the token's file."""
-        self.federation.make_hospital(self.site, {"datasets": POLICY["datasets"]})
+        self.federation.make_hospital(self.site, {name: POLICY[name] for name in ("datasets", "approval", "privacy")})
         token = self.federation.folder / f"{self.site}.token"
         token.write_text(self.token)
         return self.federation.start_invited_site(self.site, token), token

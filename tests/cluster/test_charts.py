@@ -396,7 +396,7 @@ def definitions(part: str) -> set[str]:
 @pytest.mark.thorough
 def test_an_invalid_policy_is_refused_and_a_corrected_one_is_installed(clinic: Cluster, tmp_path: Path) -> None:
     wrong = tmp_path / "wrong.yaml"
-    wrong.write_text(DATA.read_text().replace("approval: manual", "approval: sometimes"))
+    wrong.write_text(DATA.read_text() + "  approval: sometimes\n")
 
     with pytest.raises(HelmError, match=r'spec.approval: Unsupported value: "sometimes"'):
         clinic.install(CHARTS["site"], "--values", wrong)
@@ -435,7 +435,7 @@ def test_a_site_is_installed_with_its_policy_upgraded_rolled_back_and_uninstalle
         return [each["name"] for each in policy()["spec"]["datasets"]]
 
     other = tmp_path / "other.yaml"
-    other.write_text(DATA.read_text().replace("name: brats\n", "name: brats-of-2024\n").replace("manual", "automatic"))
+    other.write_text(DATA.read_text().replace("name: brats\n", "name: brats-of-2024\n") + "  approval: automatic\n")
 
     # One release installs the definition and an object of that kind.
     output = clinic.install(old_charts["site"], "--values", DATA)

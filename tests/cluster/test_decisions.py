@@ -90,10 +90,10 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
 
 
 def test_own_code_needs_a_new_approval_once_another_network_policy_is_accepted(federation):
-    north = federation.invite("north", POLICY | {"approval": "manual", "allowedImages": ["example.org/own:*"]})
+    north = federation.invite("north", POLICY | {"approval": "manual", "allowedImages": ["example.org/own@*"]})
     federation.start_hub()
     operator = federation.start_site(north)
-    federation.submit("brain", [north], image="example.org/own:1")
+    federation.submit("brain", [north], image="example.org/own@sha256:" + "1" * 64)
     federation.approve("brain", north)
     wait_until("a trainer", lambda: jobs(federation.hospital, north))
     wait_until("the approval is recorded", lambda: "approval" in federation.site_job("brain", north)["status"])

@@ -73,7 +73,8 @@ def test_a_changed_policy_stops_and_restarts_the_trainer(running):
 def test_stricter_filters_restart_a_running_trainer(running):
     federation, north, _, _ = running
     before = the_pod(federation.hospital, north, "trainer")["metadata"]["uid"]
-    federation.change_policy(north, privacy={"requiredFilters": [{"name": "normClip", "maxNorm": 1.0}]})
+    clipped = POLICY["privacy"] | {"requiredFilters": [{"name": "normClip", "maxNorm": 1.0}]}
+    federation.change_policy(north, privacy=clipped)
     after = wait_until(
         "a trainer with a new job token",
         lambda: the_pod(federation.hospital, north, "trainer"),

@@ -53,7 +53,7 @@ def install(plane, tmp_path):
         (tmp_path / name).write_text(f"#!/bin/bash\n{command}\n")
         (tmp_path / name).chmod(0o755)
     policy = {"datasets": [{"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": "liver-scans"}}}]}
-    (tmp_path / "data.yaml").write_text(json.dumps({"policy": policy}))
+    (tmp_path / "data.yaml").write_text(json.dumps({"policy": policy | {"privacy": {"exactResults": True}}}))
     (tmp_path / "north.yaml").symlink_to(VALUES / "site/defaults.yaml")
     (command,) = tutorials.commands("how-to/one-server.md", "One server without Kubernetes")
     script, *arguments = shlex.split(command.removeprefix("sudo "))

@@ -156,7 +156,8 @@ def manifests(folder):
 def test_a_server_without_kubernetes_becomes_a_site_and_trains(federation, server, bundle, tmp_path):
     data = tmp_path / "data.yaml"
     dataset = {"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": "scans"}}}
-    data.write_text(yaml.safe_dump({"policy": {"datasets": [dataset]}}))
+    policy = {"datasets": [dataset], "approval": "automatic", "privacy": {"exactResults": True, "minCases": 0}}
+    data.write_text(yaml.safe_dump({"policy": policy}))
     invitation, scans, log = federation.invite("server"), federation.folder / "data/west", tmp_path / "log"
     with log.open("wb") as output:
         script = server.start(bundle / "scripts/site_server.sh", invitation, data, f"scans={scans}", log=output)

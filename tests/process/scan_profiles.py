@@ -21,6 +21,7 @@ kind: SitePolicy
 metadata: {name: north}
 spec:
   datasets: [{name: data, volume: {hostPath: {path: data}}}]
+  privacy: {exactResults: true, minCases: 0}
   keepModels: 1
 """
 

@@ -25,6 +25,10 @@ for task in fedward.connect(model, training_cases=6, validation_cases=6):
 """
 
 
+def audit_text(folder):
+    return "".join(path.read_text() for path in folder.glob("*.jsonl"))
+
+
 def test_the_model_so_far_is_saved_and_validated_by_the_other_site(tmp_path):
     code = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "code"}, "data": {"toy_program.py": PROGRAM}}
     text = f"{JOB}---\n{json.dumps(code)}"
@@ -32,7 +36,8 @@ def test_the_model_so_far_is_saved_and_validated_by_the_other_site(tmp_path):
         (tmp_path / site).mkdir()
         (tmp_path / site / "dataset.json").write_text('{"oneCasePerPatient": true}')
         text += SITE % (site, site, tmp_path / site)
-    (tmp_path / "job.yaml").write_text(text + "  privacy: {patientBudget: {epsilon: 8, delta: 1.0e-4}}\n")
+    budget = "patientBudget: {epsilon: 8, delta: 1.0e-4}"
+    (tmp_path / "job.yaml").write_text(budget.join(text.rsplit("exactResults: true", 1)))
     settings = (
         "sites.names=[north, south]",
         "rounds.count=5",
@@ -47,3 +52,5 @@ def test_the_model_so_far_is_saved_and_validated_by_the_other_site(tmp_path):
     assert load_file(tmp_path / "out/model.safetensors")["rounds"] == pytest.approx([2])
     assert "north" in result.ended_early
     assert ("BudgetSpent", "north") in [(each.reason, each.site) for each in result.problems]
+    scored = {site for site in ("north", "south") if '"dice"' in audit_text(tmp_path / "out/audit" / site)}
+    assert scored == {"south"}, "no noise covers a program's scores, so they stay at the site with the budget"

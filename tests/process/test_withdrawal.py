@@ -57,7 +57,8 @@ def write_study(root):
         "rounds": {"count": 20},
     }
     datasets = [{"name": "data", "volume": {"hostPath": {"path": "north"}}}]
-    policy = {"datasets": datasets, "privacy": {"minCases": 3}, "keepCaseScores": True, "keepModels": 2}
+    privacy = {"exactResults": True, "minCases": 3}
+    policy = {"datasets": datasets, "privacy": privacy, "keepCaseScores": True, "keepModels": 2}
     documents = [
         {"apiVersion": "fedward.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}
         for kind, name, spec in (("FederatedJob", "lesions", job), ("SitePolicy", "north", policy))

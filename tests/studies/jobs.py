@@ -133,8 +133,7 @@ def write_job(file, settings, datasets, *, min_cases=0, code=None):
     documents = [{**kind, "kind": "FederatedJob", "metadata": {"name": "study"}, "spec": spec}]
     for site, folder in datasets.items():
         policy = {"datasets": [{"name": settings["data.dataset"], "volume": {"hostPath": {"path": str(folder)}}}]}
-        if min_cases:
-            policy["privacy"] = {"minCases": min_cases}
+        policy["privacy"] = {"exactResults": True, "minCases": min_cases}
         documents.append({**kind, "kind": "SitePolicy", "metadata": {"name": site}, "spec": policy})
     if code:
         documents.append({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "code"}, "data": code})

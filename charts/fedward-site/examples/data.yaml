@@ -7,20 +7,17 @@ policy:
     - name: brats
       format: brats2023             # leave this out for other layouts
       volume: {persistentVolumeClaim: {claimName: brats-scans}}
-      # The hub receives typical sizes, intensities and the names of labels, before you approve any job. Jobs with
-      # model.auto wait for them. With `share: name`, the hub receives only the name.
+      # The hub receives typical sizes, intensities and the names of labels, before you approve any job. These
+      # counts are exact. Jobs with model.auto wait for them. With `share: name`, the hub receives only the name.
       share: statistics
       # namespaces: [research]      # whose jobs at the hub may use it; all if left out
       # until: "2027-12-31"         # the last day of your agreement
-  approval: manual
+  privacy:
+    # Models and scores leave without noise, so you rely on their recipients not to work out facts about single
+    # patients. For noise instead, see docs/how-to/hospital-admin.md#set-a-privacy-budget.
+    exactResults: true
   retentionDays: 90                 # patients' names and scores are erased this long after a job
   gpus: {resource: nvidia.com/gpu, count: 1}
   # Reserved for each trainer, unless its job requests less. This fits a machine of 4 cores and 16 GiB.
   limits: {cpu: "3", memory: 12Gi}
   # nodeSelector: {pool: research}  # the nodes of trainers and inspections
-  allowedTolerations: []            # jobs cannot ask for tainted nodes, except those with GPUs
-  allowedPriorityClasses: []        # jobs cannot choose a priority, and so evict your other pods
-  concurrency: 1
-  # To require differential privacy, see docs/how-to/hospital-admin.md#set-a-privacy-budget.
-  privacy:
-    minCases: 5      # no metric or count of fewer patients leaves

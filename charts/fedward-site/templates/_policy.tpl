@@ -1,11 +1,59 @@
-{{/* The SitePolicy of the values; takes root and annotations. */}}
+{{/* The SitePolicy of the values; takes root, spec and annotations. */}}
 {{- define "fedward.policy" -}}
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
 metadata: {{- include "fedward.metadata" (dict "root" .root "component" "site-operator" "name" (include "fedward.site" .root) "annotations" .annotations) | nindent 2 }}
-{{- $spec := deepCopy .root.Values.policy }}
-{{- include "fedward.policy.addDefaults" (dict "schema" (include "fedward.policy.schema" .root | fromJson) "value" $spec) }}
-spec: {{- toYaml $spec | nindent 2 }}
+spec: {{- toYaml .spec | nindent 2 }}
+{{- end }}
+
+{{/*
+Sets a spec's approval and privacy.minCases where it has none, and lists those fields; takes spec, approval and minCases.
+The API server keeps the defaults with which it first stored a policy, so the chart must write them out.
+*/}}
+{{- define "fedward.policy.fillIn" -}}
+{{- if kindIs "invalid" .spec.approval }}
+  {{- $_ := set .spec "approval" .approval }} approval
+{{- end }}
+{{- $_ := set .spec "privacy" (.spec.privacy | default dict) }}
+{{- if kindIs "invalid" .spec.privacy.minCases }}
+  {{- $_ := set .spec.privacy "minCases" .minCases }} privacy.minCases
+{{- end }}
+{{- end }}
+
+{{/* Fails unless each dataset has a budget for patients, or may release exact results; takes the spec. */}}
+{{- define "fedward.policy.requireChoice" -}}
+{{- $budgeted := dict }}
+{{- range .datasets }}
+  {{- if or $.privacy.patientBudget (.privacy).patientBudget }}{{ $_ := set $budgeted (toString .name) true }}{{ end }}
+{{- end }}
+{{- /* Datasets with the same patients share a budget, also through a third one. */}}
+{{- range .datasets }}
+  {{- range $.datasets }}
+    {{- $pair := list (toString .name) (toString .samePatientsAs) }}
+    {{- if and .samePatientsAs (or (hasKey $budgeted (first $pair)) (hasKey $budgeted (last $pair))) }}
+      {{- range $pair }}{{ $_ := set $budgeted . true }}{{ end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $lacking := list }}
+{{- range .datasets }}
+  {{- $own := (.privacy).exactResults }}
+  {{- $isExact := ternary $.privacy.exactResults $own (kindIs "invalid" $own) }}
+  {{- if not (or $isExact (hasKey $budgeted (toString .name))) }}{{ $lacking = append $lacking .name }}{{ end }}
+{{- end }}
+{{- with $lacking }}
+  {{- fail (include "fedward.policy.choices" .) }}
+{{- end }}
+{{- end }}
+
+{{- define "fedward.policy.choices" -}}
+Choose how the patients of {{ join ", " . }} are protected. Add one of these lines under policy.privacy, or under a dataset's own privacy:
+
+  patientBudget: {epsilon: 8}
+    Training and scores get noise, which costs accuracy, and earlier training without noise has already spent any budget.
+
+  exactResults: true
+    Models and scores leave without noise, so you rely on their recipients not to work out facts about single patients.
 {{- end }}
 
 {{/* The schema of a policy's spec, as JSON; takes the chart's context. */}}
@@ -50,6 +98,10 @@ is not after the first installation, a reinstallation, a failed upgrade or an ed
   {{- end }}
 
   {{- $applied := dig "annotations" "fedward.io/applied" "{}" .metadata | fromJson }}
+  {{- if $applied.policy }}
+    {{- /* Up to 0.12, the chart left these two to the API server. */}}
+    {{- $_ := include "fedward.policy.fillIn" (dict "spec" $applied.policy "approval" "automatic" "minCases" 0) }}
+  {{- end }}
   {{- $last := sub $.Release.Revision 1 }}
   {{- $recordName := printf "sh.helm.release.v1.%s.v%d" $.Release.Name $last }}
   {{- $record := lookup "v1" "Secret" $.Release.Namespace $recordName }}

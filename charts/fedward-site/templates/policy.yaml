@@ -1,6 +1,12 @@
 {{- with .Values.policy }}
 {{- $_ := include "fedward.policy.differences" (dict "root" $ "wanted" .) }}
-{{- $annotations := dict "helm.sh/resource-policy" "keep" }}
+{{- $schema := include "fedward.policy.schema" $ | fromJson }}
+{{- $spec := deepCopy . }}
+{{- include "fedward.policy.addDefaults" (dict "schema" $schema "value" $spec) }}
+{{- $defaulted := include "fedward.policy.fillIn" (dict "spec" $spec "approval" $schema.properties.approval.default "minCases" $schema.properties.privacy.properties.minCases.default) }}
+{{- include "fedward.policy.requireChoice" $spec }}
+{{- /* The operator does not apply a default to a job that started before it existed. */}}
+{{- $annotations := dict "helm.sh/resource-policy" "keep" "fedward.io/defaulted" (trim $defaulted) }}
 {{- $hasKind := $.Capabilities.APIVersions.Has "fedward.io/v1alpha1/SitePolicy" }}
 {{- $isInstalled := include "fedward.isInstalled" $ }}
 {{- /* Helm cannot create an object of a kind that the same release installs. The first time, only a hook creates the policy. */}}
@@ -15,10 +21,10 @@
 {{- end }}
 {{- if not $isFirst }}
   {{- if $isInstalled }}
-    {{- $_ := set $annotations "fedward.io/applied" (toJson (dict "revision" $.Release.Revision "policy" .)) }}
+    {{- $_ := set $annotations "fedward.io/applied" (toJson (dict "revision" $.Release.Revision "policy" $spec)) }}
   {{- end }}
 ---
-{{ include "fedward.policy" (dict "root" $ "annotations" $annotations) }}
+{{ include "fedward.policy" (dict "root" $ "spec" $spec "annotations" $annotations) }}
 {{- end }}
 {{- if or $isFirst (and $hasKind (include "fedward.policy.needsReplacing" $)) }}
   {{- /* The annotations let the next upgrade adopt it as a part of the release. Not after a rollback: Helm would first delete
@@ -27,6 +33,6 @@
   {{- $_ := set $annotations "meta.helm.sh/release-name" $.Release.Name }}
   {{- $_ := set $annotations "meta.helm.sh/release-namespace" $.Release.Namespace }}
 ---
-{{ include "fedward.policy" (dict "root" $ "annotations" $annotations) }}
+{{ include "fedward.policy" (dict "root" $ "spec" $spec "annotations" $annotations) }}
 {{- end }}
 {{- end }}

@@ -89,7 +89,7 @@ def run(
         lesion=lesion,
     )
     if save:
-        _save(request.job(), save)
+        _save(request.job(), save, has_own_policies=not request.folders().training)
         return
     _run_job(request.job_to_run(out), out)
 
@@ -242,12 +242,13 @@ def _show_plan_of_hub(name: Path | None, namespace: str, width: int | None) -> N
         warn(line)
 
 
-def _save(job: JobFile, file: Path) -> None:
+def _save(job: JobFile, file: Path, *, has_own_policies: bool) -> None:
     from fedward_cli.jobs.automatic import configure_job
     from fedward_cli.jobs.portability import cluster_warnings
-    from fedward_cli.jobs.saving import save_job
+    from fedward_cli.jobs.saving import configure_for_hub, save_job
 
-    typer.echo(save_job(configure_job(job, warn, runs_here=False), file))
+    configured = configure_job(job, warn, runs_here=False) if has_own_policies else configure_for_hub(job, warn)
+    typer.echo(save_job(configured, file))
     for warning in cluster_warnings(job):
         warn(f"warning: {warning}")
 

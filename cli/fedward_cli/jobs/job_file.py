@@ -16,6 +16,7 @@ from fedward_cli.jobs.findings import SiteData
 from fedward_cli.records import Configuration
 from fedward_operator.api import FederatedSite, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
+from fedward_operator.api.policy import explain_missing_choice
 from fedward_operator.hub.cautions import cautions, other_method, other_split
 from fedward_operator.hub.defaults import assumed_direction
 from fedward_operator.hub.planning import (
@@ -25,7 +26,7 @@ from fedward_operator.hub.planning import (
     selected_sites,
 )
 from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
-from fedward_operator.site.admission import violates_privacy
+from fedward_operator.site.admission import awaits_choice, violates_privacy
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
 from fedward_protocol.parsing import yaml_text
@@ -247,6 +248,8 @@ class JobFile:
         """Return why the privacy section of a site's policy rejects the plan, given what is known of its data."""
         privacy = self.policies[site].spec.privacy
         found = [each.message for each in violates_privacy(plan, privacy, site, is_new=is_new)]
+        if awaits_choice(privacy, is_new=is_new):
+            found.append(explain_missing_choice([plan.data.dataset]))
         is_undeclared = self.site_data is not None and self.site_data.declares_patients.get(site) is False
         if is_new and is_undeclared and privacy.patient_budget and planned_loss(plan, site):
             found.append(f"{describe(Reason.PATIENTS_UNDECLARED)}; {DECLARE_PATIENTS}")

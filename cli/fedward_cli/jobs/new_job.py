@@ -110,18 +110,20 @@ def site_documents(
 ) -> Iterator[dict[str, Any]]:
     """Yield a FederatedSite and a SitePolicy for each site in `folders`, which maps names to data folders.
 
+    These folders have no other party, so the policies let every figure leave exactly, however few its patients are.
     With `shares_noise`, the policies allow jobs in which the sites add differential-privacy noise jointly. They also
     allow scores by subgroup for the table columns in `subgroups`.
     """
-    allowed: dict[str, Any] = {"sharedNoise": {}} if shares_noise else {}
+    privacy: dict[str, Any] = {"exactResults": True, "minCases": 0}
+    if shares_noise:
+        privacy["sharedNoise"] = {}
     if subgroups:
-        allowed["evaluation"] = {"subgroups": list(subgroups)}
-    privacy = {"privacy": allowed} if allowed else {}
+        privacy["evaluation"] = {"subgroups": list(subgroups)}
     for name, folder in folders.items():
         common = {"apiVersion": API_VERSION, "metadata": {"name": name}}
         datasets = [{"name": dataset, "volume": {"hostPath": {"path": str(folder)}}}]
         yield {**common, "kind": "FederatedSite"}
-        yield {**common, "kind": "SitePolicy", "spec": {"datasets": datasets, **privacy}}
+        yield {**common, "kind": "SitePolicy", "spec": {"datasets": datasets, "privacy": privacy}}
 
 
 def plain_spec(data: Mapping[str, Any]) -> dict[str, Any]:

@@ -4,20 +4,44 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.findings import in_full
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.jobs.portability import IMAGE_GUIDE
+from fedward_operator.api.policy import Privacy
 
 _MAX_ANNOTATION_BYTES = 200_000
 """The JSON size above which a job needs server-side apply.
 
 Client-side apply copies an object into an annotation of at most 256 KiB, and escapes more than Python does.
 """
+
+
+def configure_for_hub(job: JobFile, say: Callable[[str], None]) -> JobFile:
+    """Choose the settings of a job on `--site` folders as a hub would, for hospitals with the default `minCases`.
+
+    The folders may be mere samples of the hospitals' data, so one that is too small for that only causes a warning.
+
+    Raises:
+        InputError: a site has no usable data, or the sites do not fit each other or the job.
+    """
+    policies = {}
+    for site, policy in job.policies.items():
+        privacy = policy.spec.privacy.model_copy(update={"min_cases": Privacy().min_cases})
+        policies[site] = policy.model_copy(update={"spec": policy.spec.model_copy(update={"privacy": privacy})})
+    try:
+        return configure_job(replace(job, policies=policies), say, runs_here=False)
+    except InputError as error:
+        configured = configure_job(job, say, runs_here=False)
+        for message in error.messages:
+            say(f"warning: under a hospital's default policy, {message}")
+        return configured
 
 
 def save_job(job: JobFile, file: Path) -> str:

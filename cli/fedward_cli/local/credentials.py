@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import os
 import uuid
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fedward_cli.folders.run import Attempt, Folder
+from fedward_cli.jobs.automatic import has_begun
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.ancestry import adopt_cohorts
 from fedward_cli.local.cohorts import ensure_key
 from fedward_operator.site.job_tokens import job_token
-from fedward_protocol.job_token import sign
+from fedward_operator.site.starting_terms import MIN_CASES, under_starting_terms
+from fedward_protocol.job_token import read, sign
 from fedward_protocol.pki import Authority, Credentials, Identity, aggregator_name, gateway_name
 from fedward_protocol.plan import Plan
 
@@ -32,6 +35,23 @@ def issue_certificates(folder: Folder, plan: Plan, now: datetime) -> Credentials
         names = [gateway_name(site, plan.federation)]
         authority.issue(Identity(plan.federation, "site", site), names, now, LIFETIME).write(folder.tls(site))
     return authority.issue(Identity(plan.federation, "hub"), [], now, LIFETIME)
+
+
+def with_starting_terms(job: JobFile, folder: Folder) -> JobFile:
+    """Return the job of a begun run without the defaults of a policy that are stricter than its last job tokens."""
+    if not has_begun(folder.out):
+        return job
+    policies = dict(job.policies)
+    for document in job.documents:
+        site = document["metadata"]["name"]
+        if document["kind"] != "SitePolicy" or not folder.job_token(site).exists():
+            continue
+        sections = (document["spec"], *document["spec"]["datasets"])
+        has_min_cases = any("minCases" in (section.get("privacy") or {}) for section in sections)
+        token = read(folder.job_token(site).read_bytes())
+        spec = under_starting_terms(policies[site].spec, token, defaulted=() if has_min_cases else (MIN_CASES,))
+        policies[site] = policies[site].model_copy(update={"spec": spec})
+    return replace(job, policies=policies)
 
 
 def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator: str, now: datetime) -> None:

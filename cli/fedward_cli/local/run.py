@@ -32,6 +32,7 @@ from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import continue_run, resume_with_changed_data
+from fedward_cli.local.credentials import with_starting_terms
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.missing_tests import lacks_tests, unused_sites
 from fedward_cli.local.numbering import clear_false_start
@@ -94,7 +95,7 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
         if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
             view.say(f"warning: {warning}")
         is_new = not has_begun(folder.out)
-        job = configure_job(job, view.say, folder.out)
+        job = configure_job(with_starting_terms(job, folder), view.say, folder.out)
         job = job.resuming(None if is_new else BegunRun.read(folder)).check_local(is_new=is_new)
         check_copies(job.data_folders().values())
         job = with_forgotten_sites(job)

@@ -16,6 +16,9 @@ from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
 from fedward_protocol.privacy.loss import Loss, gaussian_loss, held_out_loss, training_loss
 from fedward_protocol.privacy.utility import training_patients
 
+_NO_RULES = Privacy(min_cases=0)
+"""Stands for a policy that is not known, so that no protection is claimed for it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Account:
@@ -175,7 +178,7 @@ def account_of(
     return Account(
         plan=plan,
         allowance=allowance,
-        privacy=policy.privacy if policy else Privacy(),
+        privacy=policy.privacy if policy else _NO_RULES,
         share=dataset.share if dataset else None,
         is_foreign=plan.model.runs_foreign_code(image),
         whole_site=whole_site,
@@ -192,7 +195,7 @@ def allowance_of(plan: Plan, site: str, policy: SitePolicySpec | None) -> Allowa
 
     Without a policy, only the job's own settings count.
     """
-    privacy = policy.privacy if policy else Privacy()
+    privacy = policy.privacy if policy else _NO_RULES
     export = policy.export if policy else Exported()
     return Allowance.of(
         plan,
@@ -203,6 +206,7 @@ def allowance_of(plan: Plan, site: str, policy: SitePolicySpec | None) -> Allowa
         exports=export.metrics,
         crash_place=bool(export.crash_place),
         has_budget=privacy.budget is not None or privacy.patient_budget is not None,
+        needs_noise=privacy.needs_noisy_scores,
     )
 
 

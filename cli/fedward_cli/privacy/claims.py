@@ -117,18 +117,14 @@ def risks(account: Account) -> Iterator[str]:
             "is sent. Have an expert review it before you approve."
         )
     if account.sends_scores and account.held_out is None:
-        remedy = (
-            ""
-            if account.is_foreign
-            else (". Only noise does (evaluation.noise), which a policy can require with maxEpsilon and patientBudget")
-        )
+        remedy = "" if account.is_foreign else ". Only noise does (evaluation.noise), which a patientBudget requires"
         facts = "diagnosis and subgroups" if account.sends_subgroups else "diagnosis"
         change = "one opt-out, or in their subgroups" if account.sends_subgroups else "one opt-out"
         yield (
             "Scores are sent without noise, so a specially crafted model can single out a validation or test patient "
             f"and reveal their {facts}. So can comparing two jobs that differ by {change}. Even with the same "
-            "patients, two jobs can reveal one patient's score. Neither a minimum group size (minCases) nor a privacy "
-            f"budget prevents this{remedy}."
+            "patients, two jobs can reveal one patient's score. A minimum group size (minCases) does not prevent "
+            f"this{remedy}."
         )
     yield from _flaws(account)
     if account.declares_patients is False:

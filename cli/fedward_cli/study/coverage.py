@@ -72,7 +72,7 @@ def _risks(account: Account) -> Iterator[str]:
     if account.sends_scores and account.held_out is None:
         yield (
             "Two jobs can reveal one unnamed patient's exact score, even with a minimum group size (minCases). To "
-            "limit this, approve each job by itself, or require noise (maxEpsilon)."
+            "limit this, approve each job by itself, or require noise (patientBudget)."
         )
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield (

@@ -53,23 +53,13 @@ def placement(subject: Subject) -> Iterator[str]:
         yield f"asks to use nodes that are reserved by {_taints(toleration)}"
     if name := pod.priority_class_name:
         is_ignored = policy is not None and priority_class_of(policy, name) != name
-        yield f"asks for the priority class {name}" + (
-            ", which your site ignores from release 0.8" if is_ignored else ""
-        )
+        yield f"asks for the priority class {name}" + (", which your site ignores" if is_ignored else "")
 
 
 def warnings(subject: Subject) -> Iterator[str]:
-    """Yield a warning of too little disk space, and of each request that the policy does not limit."""
-    pod, policy = subject.pod_template, subject.policy
-    if policy is None:
-        return
+    """Yield a warning of too little disk space."""
     if (disk := _disk(subject)) and disk.shortage:
         yield f"Ask your administrator for disk space: {disk.shortage}."
-    is_priority_open = policy.priority_class_name is None and policy.allowed_priority_classes is None
-    if is_priority_open and (name := priority_class_of(policy, pod.priority_class_name)):
-        yield f"With the priority class {name}, the job may evict your other work. Set allowedPriorityClasses."
-    if pod.tolerations and policy.allowed_tolerations is None:
-        yield "The job may run on nodes that you have reserved; see Placement. Set allowedTolerations."
 
 
 def _disk(subject: Subject) -> DiskInStatus | None:

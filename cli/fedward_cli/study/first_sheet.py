@@ -146,7 +146,7 @@ def _worst_case(account: Account) -> Iterator[str]:
     if account.sends_scores and account.held_out is None:
         yield "The scores also show exactly how many scored patients have each finding. Comparing two jobs can"
         yield "reveal one patient's score, or the diagnosis of one who joined or withdrew."
-        yield "A minimum group size does not prevent this; your policy can require noise (maxEpsilon)."
+        yield "A minimum group size does not prevent this; your policy can require noise (patientBudget)."
     if account.share == "statistics":
         yield "The dataset statistics are exact, so a change in them can reveal a diagnosis."
     yield "Case counts are exact, so they can show that a patient has joined or withdrawn."

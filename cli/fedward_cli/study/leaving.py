@@ -82,7 +82,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     if not account.is_policy_known:
         what = "If your policy allows them: statistics of the dataset, scores of subgroups, speed, the place of a crash"
         yield Leaving(what, "not known here", "not known here")
-    held_out = "" if allowance.noise else ", validation"
+    held_out = ", validation" if allowance.has_exact_scores else ""
     counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
     yield Leaving(f"Numbers of training{held_out}, unreadable and excluded cases", "at each connection", groups, counts)
     yield from _traits(account)

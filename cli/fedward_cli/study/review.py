@@ -277,8 +277,6 @@ def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -
         yield f"It may protect less than {compared.job}, which you approved; see Differences."
     if subject.policy is None:
         yield "The hospital's policy is not known, so this page shows only the job's own protection."
-    if subject.image and "@sha256:" not in subject.image:
-        yield "The container image is not pinned to a digest, so its content can change after your approval."
     yield from demands.warnings(subject)
     if account.is_policy_known and account.allowance.min_cases <= 1:
         what = "count" if account.held_out else "score"

@@ -26,6 +26,7 @@ from fedward_operator.api.inheritance import inherit
 from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name, SharedNoise
+from fedward_protocol.text import listed
 
 ImagePattern = Annotated[str, StringConstraints(pattern=r"^[-A-Za-z0-9._:/@*]{1,512}$")]
 ClockTime = Annotated[str, StringConstraints(pattern=r"^([01][0-9]|2[0-3]):[0-5][0-9]$")]
@@ -37,6 +38,19 @@ MOST_WITH_STATISTICS = 16
 """The most datasets with `share: statistics`. With 512 labels each, more would fit neither status nor heartbeat."""
 TOO_MANY_STATISTICS = f"at most {MOST_WITH_STATISTICS} datasets can have share: statistics"
 UNKNOWN_SAME_PATIENTS = "samePatientsAs must name a dataset of this policy"
+CHOICES = {
+    "patientBudget: {epsilon: 8}": "Training and scores get noise, which costs accuracy, and earlier training without "
+    "noise has already spent any budget.",
+    "exactResults: true": "Models and scores leave without noise, so you rely on their recipients not to work out "
+    "facts about single patients.",
+}
+"""The lines of which a dataset's `privacy` needs one, with their consequences. The site's chart prints them too."""
+
+
+def explain_missing_choice(datasets: Sequence[str]) -> str:
+    """Return the lines that a hospital can add to its policy, so that these datasets take part in new jobs."""
+    lines = " ".join(f"`{line}`: {consequence}" for line, consequence in CHOICES.items())
+    return f"no new job starts on {listed(datasets, 8)} until the policy's privacy has one of these lines. {lines}"
 
 
 class HostPath(Resource):
@@ -82,7 +96,14 @@ class Privacy(Resource):
     budget: Budget | None = Field(None, description="For each dataset; no update leaves once it is spent")
     patient_budget: PatientBudget | None = Field(
         None,
-        description="For each dataset; admits only jobs with training.differentialPrivacy",
+        description="For each dataset. Training needs training.differentialPrivacy, and scores leave only with "
+        "evaluation.noise. A dataset takes part only with this or with exactResults",
+    )
+    exact_results: bool | None = Field(
+        None,
+        exclude_if=lambda value: value is None,
+        description="If true, updates and scores may leave without noise, so their recipients can work out facts about "
+        "single patients. It has no effect on a dataset with a patientBudget",
     )
     require_secure_aggregation: bool = Field(
         False,
@@ -94,7 +115,7 @@ class Privacy(Resource):
         "many colluding sites",
     )
     min_cases: int = Field(
-        0,
+        5,
         ge=0,
         description="A threshold on each released metric or count: none of fewer patients leaves. Comparing releases "
         "can still show one patient's score, unless they have noise. A dataset with fewer training patients takes no "
@@ -108,6 +129,16 @@ class Privacy(Resource):
         description="If false, jobs with training.predictionChecks are rejected, whose updates and models carry "
         "profiles of the scans; true if left out",
     )
+
+    @property
+    def needs_noisy_scores(self) -> bool:
+        """Whether a budget for patients keeps all exact scores at the site."""
+        return self.patient_budget is not None
+
+    @property
+    def lacks_choice(self) -> bool:
+        """Whether the hospital has neither set a budget for patients nor agreed to exact results."""
+        return self.patient_budget is None and not self.exact_results
 
     @property
     def limits_only_single_jobs(self) -> bool:
@@ -126,6 +157,7 @@ class DatasetPrivacy(Resource):
     )
     budget: Budget | None = Field(None, description="As in spec.privacy")
     patient_budget: PatientBudget | None = Field(None, description="As in spec.privacy")
+    exact_results: bool | None = Field(None, exclude_if=lambda value: value is None, description="As in spec.privacy")
     require_secure_aggregation: bool | None = Field(None, description="As in spec.privacy")
     shared_noise: SharedNoise | None = Field(None, description="As in spec.privacy")
     min_cases: int | None = Field(None, ge=0, description="As in spec.privacy")
@@ -161,8 +193,8 @@ class Dataset(Resource):
     share: Literal["none", "name", "counts", "statistics"] = Field(
         "name",
         description="What the hub can see before a job requests the dataset: nothing, its name, also its number of "
-        "cases, or also the statistics that model.auto needs and warnings. status.datasets[].shared shows it. Jobs "
-        "can request the dataset by name in any case",
+        "cases, or also the statistics that model.auto needs and warnings. These counts are exact, also under a "
+        "patientBudget. status.datasets[].shared shows them. Jobs can request the dataset by name in any case",
     )
     supplemental_groups: tuple[Annotated[int, Field(ge=1, lt=2**31)], ...] = Field(
         (), max_length=16, description="IDs of groups that may read the volume, such as the group of an NFS share"
@@ -315,12 +347,13 @@ class SitePolicySpec(Resource):
         min_length=1, max_length=64, description="Datasets that jobs can request", json_schema_extra=keyed_by("name")
     )
     approval: Literal["automatic", "manual"] = Field(
-        "automatic", description="Whether a person has to approve each job (fedward approve)"
+        "manual", description="Whether a person has to approve each job (fedward approve)"
     )
     allowed_images: tuple[ImagePattern, ...] = Field(
         (),
         max_length=64,
-        description="Trainer images allowed besides the installed one; * matches anything except a slash",
+        description="Trainer images allowed besides the installed one; * matches anything except a slash. A job must "
+        "name its image with a digest",
     )
     node_selector: Labels | None = Field(
         None, description="Labels of the nodes for trainers and inspections. A change restarts running trainers"
@@ -333,7 +366,7 @@ class SitePolicySpec(Resource):
     allowed_tolerations: tuple[Toleration, ...] | None = Field(
         None,
         max_length=16,
-        description="Tolerations that a job may request besides the policy's own; any if left out, none if empty",
+        description="Tolerations that a job may request besides the policy's own; none if left out",
     )
     gpus: GpuAllocation | None = Field(None, description="GPUs for each trainer; none if left out")
     cpu_fallback: bool = Field(
@@ -350,7 +383,7 @@ class SitePolicySpec(Resource):
     allowed_priority_classes: tuple[ConfigMapName, ...] | None = Field(
         None,
         max_length=16,
-        description="PriorityClasses that a job gets on request; any if left out, none if empty, never a system class",
+        description="PriorityClasses that a job gets on request; none if left out, and never a system class",
     )
     queue: LabelValue | None = Field(
         None,

@@ -95,8 +95,8 @@ def admit(
 ) -> Admission:
     """Apply the policy to a job. Rejected takes precedence over pending, pending over admitted.
 
-    The installed image is always allowed. `is_new` is as in `violates_privacy`. `undeclared` names the datasets whose
-    last inspection found no declaration of their patients.
+    The installed image is always allowed. A job `is_new` until its first trainer has started. `undeclared` names the
+    datasets whose last inspection found no declaration of their patients.
     """
     if policy is None:
         return Pending(reasons.NO_SITE_POLICY, "the hospital has no SitePolicy")
@@ -110,9 +110,20 @@ def admit(
     if is_new and job.dataset in undeclared and _may_claim_patients(job, policy):
         remedy = "the hospital must declare them and inspect the dataset again"
         return Rejected(Reason.PATIENTS_UNDECLARED.value, f"{describe(Reason.PATIENTS_UNDECLARED)}; {remedy}")
+    if awaits_choice(policy.privacy, is_new=is_new):
+        text = "the hospital has to add privacy.patientBudget or privacy.exactResults to its policy"
+        return Pending(reasons.PROTECTION_NOT_CHOSEN, text)
     if pending := _find_pending(policy, approval, now):
         return pending
     return _build_admitted(job, policy, installed_image, now)
+
+
+def awaits_choice(privacy: Privacy, *, is_new: bool) -> bool:
+    """Return whether a job must wait until the hospital sets a budget for patients, or agrees to exact results.
+
+    A missing choice stops no job that has started, but `exactResults: false` does.
+    """
+    return privacy.lacks_choice and (is_new or privacy.exact_results is False)
 
 
 def _rejections(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, *, is_new: bool) -> Iterator[Rejected]:
@@ -137,6 +148,9 @@ def _rejections(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, 
     if has_own_image and not _is_image_allowed(job.image or "", policy.allowed_images):
         text = f'the site does not allow the image "{job.image}"; leave spec.image out to use the installed one'
         yield Rejected(reasons.IMAGE_NOT_ALLOWED, text)
+    if is_new and has_own_image and "@sha256:" not in (job.image or ""):
+        text = f'the image "{job.image}" could change after its approval; name it with its digest, as IMAGE@sha256:HEX'
+        yield Rejected(reasons.IMAGE_NOT_PINNED, text)
 
     yield from violates_privacy(plan, policy.privacy, job.site, is_new=is_new)
     # Metrics leave without the privacy filters of updates, so their number is limited.
@@ -156,7 +170,7 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "", *, is_new: bo
     """Yield a rejection for each requirement in the privacy section of a site's policy that the plan does not meet.
 
     Only a job that `is_new` is compared with the whole budget. The gateway compares every job with what is left of it.
-    So a job that was admitted earlier is left to the gateway, which has the ledger of what it has reserved and spent.
+    So a job that has started is left to the gateway, which has the ledger of what it has reserved and spent.
     """
     if is_new:
         yield from _check_budget(plan, privacy, site)
@@ -164,6 +178,20 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "", *, is_new: bo
     # The other rules are about training, and the gateway lets no update of an external site leave.
     if not plan.is_external(site):
         yield from _check_training(plan, privacy)
+    if privacy.needs_noisy_scores and plan.evaluation.noise is None:
+        yield from _check_exact_scores(plan, site)
+
+
+def _check_exact_scores(plan: Plan, site: str) -> Iterator[Rejected]:
+    """Yield the rejection of a job whose scores have no noise, at a site with a budget for patients.
+
+    No noise can be added to the scores of a program or a bundle. It may still train, and the gateway keeps its scores.
+    """
+    cause = "the site's data has a privacy budget for patients, so scores leave only with noise"
+    if plan.model.is_built_in:
+        yield Rejected(reasons.SCORE_NOISE_REQUIRED, f"{cause}; set evaluation.noise.epsilon in the job")
+    elif plan.is_external(site):
+        yield Rejected(reasons.SCORE_NOISE_REQUIRED, f"{cause}, which only built-in tasks have; remove the site")
 
 
 def _check_scores(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:
@@ -275,10 +303,8 @@ def _requested_gpus(job: SiteJobSpec) -> int:
 
 
 def _check_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:
-    if policy.allowed_tolerations is None:
-        return  # without the list, a job may request any toleration
     # Every trainer gets the policy's own tolerations anyway.
-    allowed = policy.allowed_tolerations + tolerations_of(policy)
+    allowed = (policy.allowed_tolerations or ()) + tolerations_of(policy)
     for index, requested in enumerate(job.pod_template.tolerations):
         if not any(covers(toleration, requested) for toleration in allowed):
             text = f"the site does not allow podTemplate.tolerations[{index}]; remove it from the job"

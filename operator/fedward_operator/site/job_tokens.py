@@ -25,6 +25,7 @@ def job_token(policy: SitePolicySpec, plan: Plan, dataset: str, **identity: Any)
         required_filters=privacy.required_filters,
         budget=Budget(epsilon=budget.epsilon, delta=budget.delta) if budget else None,
         patient_budget=privacy.patient_budget,
+        noisy_scores=privacy.needs_noisy_scores,
         same_patients=policy.same_patients(dataset),
         min_cases=privacy.min_cases,
         hides_training_cases=privacy.require_secure_aggregation and not plan.rounds.count,

@@ -63,8 +63,7 @@ def priority_class_of(policy: SitePolicySpec, requested: str | None) -> str | No
     """
     if policy.priority_class_name or requested is None or requested.startswith("system-"):
         return policy.priority_class_name
-    allowed = policy.allowed_priority_classes
-    return requested if allowed is None or requested in allowed else None
+    return requested if requested in (policy.allowed_priority_classes or ()) else None
 
 
 def covers(allowed: Toleration, requested: Toleration) -> bool:

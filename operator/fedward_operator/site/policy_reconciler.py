@@ -24,7 +24,13 @@ from fedward_operator.site.inspection import ObservedDatasets, basis_of, decide,
 from fedward_operator.site.isolation import INSPECTION
 from fedward_operator.site.membership import SecretStore
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
-from fedward_operator.site.policy_status import build_status, datasets_condition, last_results, opt_outs_condition
+from fedward_operator.site.policy_status import (
+    build_status,
+    datasets_condition,
+    last_results,
+    opt_outs_condition,
+    ready_condition,
+)
 from fedward_operator.site.record_claims import ClaimDecision, claim_name, decide_claims
 from fedward_operator.site.sharing import shared_of, within_terms
 from fedward_operator.site.statistics_store import StatisticsStore
@@ -102,10 +108,7 @@ class PolicyReconciler:
                 results = _with_shared(spec, results)
                 outdated = "; ".join(deprecated.warnings({"spec": policy.spec}))
                 offered = [each for each in results if each.reason != reasons.TERMS_ENDED]
-                findings = [
-                    ConditionState("Ready", True, reasons.POLICY_VALID, outdated),
-                    datasets_condition(offered, spec.datasets),
-                ]
+                findings = [ready_condition(spec, outdated), datasets_condition(offered, spec.datasets)]
                 findings.append(opt_outs_condition(offered))
         await self._statistics.store(results)  # before the status, from which they leave
         findings += [self._guard.condition(), self._connection()]

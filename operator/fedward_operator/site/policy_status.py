@@ -9,13 +9,21 @@ from typing import cast
 from pydantic import ValidationError
 
 from fedward_operator import conditions, naming, reasons
-from fedward_operator.api.policy import Dataset
+from fedward_operator.api.policy import Dataset, SitePolicySpec, explain_missing_choice
 from fedward_operator.api.policy_status import InspectedDataset, SitePolicyStatus
 from fedward_operator.api.typed_dicts import SitePolicyStatusDict
 from fedward_operator.conditions import ConditionState
 from fedward_operator.site.inspection import IN_PROGRESS
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.inspection import Inspection, show_counts
+
+
+def ready_condition(policy: SitePolicySpec, warnings: str) -> ConditionState:
+    """Return the condition Ready of a valid policy, which is false while a dataset cannot take part in new jobs."""
+    names = [dataset.name for dataset in policy.datasets if policy.for_dataset(dataset.name).privacy.lacks_choice]
+    if names:
+        return ConditionState("Ready", False, reasons.PROTECTION_NOT_CHOSEN, explain_missing_choice(names))
+    return ConditionState("Ready", True, reasons.POLICY_VALID, warnings)
 
 
 def _warnings(results: Sequence[InspectedDataset], datasets: Sequence[Dataset]) -> Iterator[str]:

@@ -55,11 +55,12 @@ from fedward_operator.site.kept_studies import KeptStudies
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
 from fedward_operator.site.retention import find_expiry, kept_until
+from fedward_operator.site.starting_terms import under_starting_terms
 from fedward_operator.site.status import build_status
 from fedward_operator.site.terms import find_refusal, offered_until
-from fedward_operator.site.views import SiteJobView
+from fedward_operator.site.views import OwnedView, SiteJobView
 from fedward_protocol.datasets.erasure import Cause
-from fedward_protocol.job_token import StudyScope
+from fedward_protocol.job_token import StudyScope, TokenSubject
 from fedward_protocol.plan import Plan
 
 _log = logging.getLogger(__name__)
@@ -123,6 +124,9 @@ class SiteJobReconciler:
         A step that writes the status returns 0, so that the next reconciliation starts from what was written.
         """
         spec = SiteJobSpec.model_validate(job.spec)
+        if policy and (terms := self._starting_terms(job)):
+            (stored,) = self._caches.policies.values()
+            policy = under_starting_terms(policy, terms, stored.defaulted, spec.pod_template.tolerations)
         about = {"namespace": self._settings.namespace, "name": job.name, "uid": job.uid}
         if job.retry is not None and job.retry != job.status.get("retry") and "conditions" in job.status:
             await self._retry(job, job.retry, about)
@@ -195,8 +199,18 @@ class SiteJobReconciler:
             await self._stop(job.name)
         return None
 
-    def _token_renewal_s(self, job: SiteJobView) -> float | None:
+    def _token(self, job: SiteJobView) -> OwnedView | None:
+        """Return the Secret with a job's token, which exists from the start of its first trainer."""
         token = self._caches.tokens.get((self._settings.namespace, naming.job_token(job.name)))
+        # That of a deleted job with the same name can still be there.
+        return token if token is not None and token.controller == job.uid else None
+
+    def _starting_terms(self, job: SiteJobView) -> TokenSubject | None:
+        token = self._token(job)
+        return token.starting_terms if token else None
+
+    def _token_renewal_s(self, job: SiteJobView) -> float | None:
+        token = self._token(job)
         if token is None:
             return None
         return (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
@@ -409,7 +423,7 @@ class SiteJobReconciler:
         if is_removed and until is not None and until <= now:
             return Rejected(reasons.TERMS_ENDED, f'the dataset "{spec.dataset}" was removed, and its last day is over')
 
-        is_new = not _is_admitted(job.status)
+        is_new = self._token(job) is None
         undeclared = {result["name"] for result in self._inspections() if result.get("declaresPatients") is False}
         approval = find_approval(job, spec)
         verdict = admit(spec, policy, settings.trainer_image, approval, now, is_new=is_new, undeclared=undeclared)
@@ -526,10 +540,13 @@ class SiteJobReconciler:
         basis += resources.token_terms(spec, policy, self._settings)
         if study:
             basis += study.model_dump_json()
-        token = self._caches.tokens.get((self._settings.namespace, naming.job_token(job.name)))
+        token = self._token(job)
         if token is not None and token.basis == basis and token.renew_after > conditions.show_time(now):
             return None
-        return resources.token_secret(job, spec, policy, basis, self._key, self._settings, now, study)
+        secret = resources.token_secret(job, spec, policy, basis, self._key, self._settings, now, study)
+        if self._starting_terms(job) is None:
+            secret["metadata"]["annotations"][naming.SAFE_DEFAULTS] = "true"
+        return secret
 
     def _has_room(self, job: SiteJobView, policy: SitePolicySpec) -> bool:
         """Return whether a slot is really free: the pods of a stopped trainer, also this job's, take time to end."""

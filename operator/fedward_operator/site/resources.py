@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from fedward_autoconfig.footprint import CACHE_SHARE
 from fedward_operator import naming
 from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.api.policy import Dataset, SitePolicySpec, StateVolume, Volume
+from fedward_operator.api.policy import Dataset, Privacy, SitePolicySpec, StateVolume, Volume
 from fedward_operator.conditions import show_time
 from fedward_operator.kube import kinds
 from fedward_operator.manifests import Manifest
@@ -138,7 +138,7 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
     content = [
         *(job.job.uid, job.attempt, job.plan_digest, job.dataset),
         *(job.aggregator.address, job.aggregator.server_name),
-        *(policy.privacy, policy.export, started),
+        *(_privacy_in_basis(policy.privacy), policy.export, started),
     ]
     if policy.keep_models is not None:  # a session with the earlier number would remove models that are to stay
         content.append({"keepModels": policy.keep_models})
@@ -152,6 +152,14 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
         content.append([policy.queue, policy.trainer_labels, policy.trainer_annotations])
     text = json.dumps(content, sort_keys=True, default=lambda model: model.model_dump(exclude_defaults=True))
     return hashlib.sha256(text.encode()).hexdigest()[:32]
+
+
+def _privacy_in_basis(privacy: Privacy) -> dict[str, Any]:
+    """Return the rules that the gateway enforces, in the form that the digests of running trainers cover."""
+    rules = privacy.model_dump(exclude_defaults=True, exclude={"exact_results", "min_cases"})
+    if privacy.min_cases:
+        rules["min_cases"] = privacy.min_cases
+    return rules
 
 
 def token_terms(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSettings) -> str:

@@ -5,6 +5,7 @@ The CLI imports this module too, so it must not depend on an API client.
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -22,6 +23,9 @@ from fedward_operator.api.typed_dicts import (
 from fedward_operator.conditions import read_time
 from fedward_operator.manifests import Manifest
 from fedward_operator.pods import PodView, controller_of, view_pod
+from fedward_protocol import job_token
+from fedward_protocol.job_token import TokenSubject
+from fedward_protocol.reasons import RefusedError
 
 LONGEST_REASON = 500
 """The most characters kept of the reason why a person declined a job."""
@@ -68,6 +72,7 @@ class PolicyView:
 
     `inspect` is its annotation `fedward.io/inspect`, which is changed to request new inspections of its datasets.
     `renewal` is its annotation `fedward.io/renew-statistics`. That needs an inspection too, so `inspect` ends with it.
+    `defaulted` names the fields that the chart has filled in, from the annotation `fedward.io/defaulted`.
     """
 
     name: str
@@ -77,11 +82,15 @@ class PolicyView:
     status: SitePolicyStatusDict
     inspect: str = ""
     renewal: str = ""
+    defaulted: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class OwnedView:
-    """The cached metadata of a Secret or PersistentVolumeClaim that belongs to a SiteJob."""
+    """The cached metadata of a Secret or PersistentVolumeClaim that belongs to a SiteJob.
+
+    `starting_terms` is the token in the Secret of a job that started before 0.13.
+    """
 
     owner: str
     controller: str
@@ -90,6 +99,7 @@ class OwnedView:
     uid: str = ""
     deleting: bool = False
     size: str | None = None
+    starting_terms: TokenSubject | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +164,7 @@ def view_policy(item: SitePolicyDict) -> PolicyView:
         item.get("status") or {},
         annotations.get(naming.INSPECT, "") + renewal,
         renewal,
+        tuple(annotations.get(naming.DEFAULTED, "").split()),
     )
 
 
@@ -168,7 +179,15 @@ def view_owned(item: Manifest) -> OwnedView:
         uid=metadata.get("uid", ""),
         deleting="deletionTimestamp" in metadata,
         size=item.get("spec", {}).get("resources", {}).get("requests", {}).get("storage"),
+        starting_terms=None if naming.SAFE_DEFAULTS in annotations else _read_token(item),
     )
+
+
+def _read_token(secret: Manifest) -> TokenSubject | None:
+    try:
+        return job_token.read(base64.b64decode((secret.get("data") or {}).get("job-token", "")))
+    except RefusedError:
+        return None  # without its record, a job gets today's terms
 
 
 def view_inspection_pod(item: Manifest) -> PodView:

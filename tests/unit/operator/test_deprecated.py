@@ -8,7 +8,7 @@ import yaml
 from pydantic import ValidationError
 from tests import releases
 from tests.unit.operator.schemas import fields, schema_of
-from tests.unit.operator.site.conftest import VOLUME, policy
+from tests.unit.operator.site.conftest import VOLUME, bare_policy, policy
 
 from fedward_cli.jobs.loading import load_job
 from fedward_operator.api import deprecated
@@ -49,7 +49,8 @@ def test_every_released_field_and_value_still_exists(release, kind):
 )
 def test_an_old_field_of_a_policy_means_the_new_one(old, new):
     text = json.dumps({"datasets": [{"name": "brats", "volume": VOLUME}], **old})
-    assert SitePolicySpec.model_validate_json(text, strict=True) == policy(**old) == policy(**new) != policy()
+    assert SitePolicySpec.model_validate_json(text, strict=True) == bare_policy(**old) == bare_policy(**new)
+    assert bare_policy(**new) != bare_policy()
     assert deprecated.warnings({"spec": old})
     assert not deprecated.warnings({"spec": new})
 

@@ -4,7 +4,7 @@ from typing import get_args
 
 import pytest
 from pydantic import BaseModel
-from tests.unit.operator.site.conftest import resource
+from tests.unit.operator.site.conftest import VOLUME, bare_policy, resource
 from tests.unit.operator.site.policies import offering
 
 from fedward_operator.api.policy import DatasetPrivacy, Privacy
@@ -22,6 +22,7 @@ STRICT = {
     "requiredFilters": [EXCLUDE, CLIP, LARGEST, SVT, NOISE],
     "budget": {"epsilon": 8, "delta": 1e-7},
     "patientBudget": {"epsilon": 8, "delta": 1e-7},
+    "exactResults": False,
     "requireSecureAggregation": True,
     "sharedNoise": {"colludingSites": 3},
     "minCases": 10,
@@ -35,7 +36,8 @@ RULES = Privacy.model_validate(STRICT)
 def in_force(general, own):
     """Return a dataset's rules, after the defaults have been filled in as by the API server."""
     stored = DatasetPrivacy.model_validate(own).model_dump(by_alias=True, exclude_none=True)
-    policy = offering({"privacy": general}, privacy=stored).for_dataset("brats")
+    dataset = {"name": "brats", "volume": VOLUME, "privacy": stored}
+    policy = bare_policy(datasets=[dataset], privacy=general).for_dataset("brats")
     assert policy.for_dataset("brats") == policy
     return policy.privacy
 
@@ -99,7 +101,7 @@ def test_the_description_has_every_inherited_rule():
     text = describe_rules(offering({"privacy": STRICT}, privacy={"budget": {"epsilon": 3}}), "brats")
     assert all(f"{name}: " in text for name in (*STRICT, *LIMITS))
     assert "budget: {epsilon: 3.0, delta: 1e-07}" in text
-    assert describe_rules(offering(approval="manual"), "brats") == "approval: manual, minCases: 0"
+    assert describe_rules(bare_policy(), "brats") == "approval: manual, minCases: 5"
 
 
 @pytest.mark.parametrize(("status", "max_epsilon"), [({"inheritsRules": True}, 3), ({"running": 0}, None)])

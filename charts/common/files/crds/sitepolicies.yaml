@@ -124,8 +124,9 @@ spec:
                     share:
                       type: string
                       description: 'What the hub can see before a job requests the dataset: nothing, its name, also its number
-                        of cases, or also the statistics that model.auto needs and warnings. status.datasets[].shared shows
-                        it. Jobs can request the dataset by name in any case'
+                        of cases, or also the statistics that model.auto needs and warnings. These counts are exact, also
+                        under a patientBudget. status.datasets[].shared shows them. Jobs can request the dataset by name in
+                        any case'
                       default: name
                       enum:
                       - none
@@ -303,6 +304,9 @@ spec:
                               exclusiveMinimum: true
                               maximum: 1
                               exclusiveMaximum: true
+                        exactResults:
+                          type: boolean
+                          description: As in spec.privacy
                         requireSecureAggregation:
                           type: boolean
                           description: As in spec.privacy
@@ -373,13 +377,14 @@ spec:
               approval:
                 type: string
                 description: Whether a person has to approve each job (fedward approve)
-                default: automatic
+                default: manual
                 enum:
                 - automatic
                 - manual
               allowedImages:
                 type: array
-                description: Trainer images allowed besides the installed one; * matches anything except a slash
+                description: Trainer images allowed besides the installed one; * matches anything except a slash. A job must
+                  name its image with a digest
                 default: []
                 maxItems: 64
                 items:
@@ -424,7 +429,7 @@ spec:
                       - NoExecute
               allowedTolerations:
                 type: array
-                description: Tolerations that a job may request besides the policy's own; any if left out, none if empty
+                description: Tolerations that a job may request besides the policy's own; none if left out
                 maxItems: 16
                 items:
                   type: object
@@ -537,7 +542,7 @@ spec:
                 pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
               allowedPriorityClasses:
                 type: array
-                description: PriorityClasses that a job gets on request; any if left out, none if empty, never a system class
+                description: PriorityClasses that a job gets on request; none if left out, and never a system class
                 maxItems: 16
                 items:
                   type: string
@@ -673,7 +678,7 @@ spec:
                 default:
                   requiredFilters: []
                   requireSecureAggregation: false
-                  minCases: 0
+                  minCases: 5
                 properties:
                   requiredFilters:
                     type: array
@@ -796,7 +801,8 @@ spec:
                         exclusiveMaximum: true
                   patientBudget:
                     type: object
-                    description: For each dataset; admits only jobs with training.differentialPrivacy
+                    description: For each dataset. Training needs training.differentialPrivacy, and scores leave only with
+                      evaluation.noise. A dataset takes part only with this or with exactResults
                     required: *id004
                     properties:
                       epsilon:
@@ -812,6 +818,10 @@ spec:
                         exclusiveMinimum: true
                         maximum: 1
                         exclusiveMaximum: true
+                  exactResults:
+                    type: boolean
+                    description: If true, updates and scores may leave without noise, so their recipients can work out facts
+                      about single patients. It has no effect on a dataset with a patientBudget
                   requireSecureAggregation:
                     type: boolean
                     description: Admit jobs that train only with aggregation.secure, whose updates the hub cannot read
@@ -832,7 +842,7 @@ spec:
                     description: 'A threshold on each released metric or count: none of fewer patients leaves. Comparing releases
                       can still show one patient''s score, unless they have noise. A dataset with fewer training patients
                       takes no part. Cases are counted where a training program does not name its patients'
-                    default: 0
+                    default: 5
                     minimum: 0
                   evaluation:
                     type: object

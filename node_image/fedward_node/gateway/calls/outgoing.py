@@ -170,7 +170,7 @@ class Outgoing:
     def _hides_validation_cases(self, cases: int) -> bool:
         if is_small_group(cases, self._cohorts.min_count(self._token)):
             return True
-        if self._allowance.noise:
+        if not self._allowance.has_exact_scores:
             return True  # the number of scored patients leaves only with noise
         return is_small_group(self._patients("validation"), self._token.min_cases)
 
@@ -180,7 +180,7 @@ class Outgoing:
         if self._allowance.is_masked:
             # The first step's share of all steps would reveal the number of training cases.
             progress.fraction = round(progress.fraction, 1)
-        if self._allowance.noise and progress.stage == "evaluate":
+        if not self._allowance.has_exact_scores and progress.stage == "evaluate":
             progress.fraction = 0.0  # it would count the held-out cases
         self._metrics.show_progress(received)
         if not self._progress_limit.take():

@@ -181,7 +181,7 @@ class Submissions:
         self._cohorts.protect_validation(
             received.report, header.report, token, plan, header.model_digest, is_sample=plan.compares_on_samples
         )
-        if allowance.noise and plan.training.differential_privacy:
+        if not allowance.has_exact_scores and plan.training.differential_privacy:
             header.report.train_loss = math.nan  # it has no noise, so the job's ε does not cover it
         if cases is not None:
             # The scores are those of the model that the round started from.

@@ -174,6 +174,11 @@ class Allowance:
     has_label_check: bool = False
     has_crash_place: bool = False
 
+    @property
+    def has_exact_scores(self) -> bool:
+        """Whether scores leave without noise. Otherwise no count, duration or loss may stand in for them."""
+        return self.has_scores and self.noise is None
+
     def states_small_test(self, plan: Plan) -> bool:
         """Return whether the gateway reports to the hub that a test has fewer than `minCases` patients.
 
@@ -182,7 +187,7 @@ class Allowance:
         if plan.model.is_built_in:
             # The labels decide there, and the statement would show whether they or the size were the reason.
             return False
-        if self.noise:
+        if not self.has_exact_scores:
             # The noise protects the number of patients too.
             return False
         return self.has_test and self.min_cases > 1
@@ -201,7 +206,9 @@ class Allowance:
         With `minCases` there are none. Their counts would show the few patients whom other scores do not single out.
         """
         task = plan.model.built_in_task
-        if task is None or not task.has_regions or self.min_cases > 1 or self.noise or not self.has_moments:
+        if task is None or not task.has_regions or self.min_cases > 1:
+            return []
+        if not (self.has_exact_scores and self.has_moments):
             return []
         # No more of them leave than the policy allows means.
         return presence_names(plan.data.region_names)[: self.most_metrics // 2 * 2]
@@ -223,6 +230,7 @@ class Allowance:
         exports: Collection[Export],
         crash_place: bool = False,
         has_budget: bool = False,
+        needs_noise: bool = False,
     ) -> Allowance:
         """Work out what may leave `site` in this job. The keyword arguments are the settings of the site's policy."""
         limits = limits or EvaluationLimits()
@@ -230,10 +238,12 @@ class Allowance:
         # With DP-SGD the load of the GPU depends on the sizes of the batches, which are secret.
         secret = {"gpuUtilisation"} if plan.training.differential_privacy else set()
         noise = score_noise.noisy_scores(plan)
-        if noise is not None:
+        if noise is not None or needs_noise:
             secret.add("casesPerSecond")
         has_valid_noise = not any(score_noise.conflicts(plan))
-        allows_more_than_means = limits.intervals and limits.max_metrics != 0 and limits.max_epsilon is None
+        lacks_noise = (needs_noise and noise is None) or not score_noise.meets_limit(plan, limits.max_epsilon)
+        allows_exact_scores = not needs_noise and limits.max_epsilon is None
+        allows_more_than_means = limits.intervals and limits.max_metrics != 0 and allows_exact_scores
         # A program chooses the line at which it fails, and no ε covers that choice.
         counts_privacy_loss = has_budget or limits.max_epsilon is not None or is_private(plan, required_filters)
         return cls(
@@ -248,8 +258,8 @@ class Allowance:
             most_classes=MOST_CLASSES if limits.max_classes is None else limits.max_classes,
             exports=frozenset(each for each in exports if each not in secret),
             noise=noise,
-            has_scores=has_valid_noise and score_noise.meets_limit(plan, limits.max_epsilon),
-            subgroups=_listed_subgroups(plan, limits) if site in plan.test_sites else {},
+            has_scores=has_valid_noise and not lacks_noise,
+            subgroups=_listed_subgroups(plan, limits) if site in plan.test_sites and not lacks_noise else {},
             has_label_check=plan.model.is_built_in
             and allows_more_than_means
             and not is_private(plan, required_filters),
@@ -268,6 +278,7 @@ class Allowance:
             exports=token.exports,
             crash_place=token.crash_place,
             has_budget=token.budget is not None or token.patient_budget is not None,
+            needs_noise=token.noisy_scores,
         )
 
 

@@ -52,18 +52,17 @@ def take_cases(received: Report, allowance: Allowance) -> pb.SingleCases | None:
     Return the scores of single cases from which noisy sums are computed; None if there are none to compute. Call it
     before any check of the message: a refusal that depends on a score would reveal it.
     """
-    if allowance.has_scores and allowance.noise is None:
+    if allowance.has_exact_scores:
         return None
     cases = pb.SingleCases()
     cases.CopyFrom(received.summaries.cases)
     has_cases = received.summaries.HasField("cases")
     received.ClearField("metrics")
     received.ClearField("summaries")
-    if allowance.noise is not None:
-        # A duration depends on the patients' scans, on what the model finds in them, and on the sizes of batches.
-        received.ClearField("evaluate_seconds")
-        if isinstance(received, pb.UpdateReport):
-            received.ClearField("train_seconds")
+    # A duration depends on the patients' scans, on what the model finds in them, and on the sizes of batches.
+    received.ClearField("evaluate_seconds")
+    if isinstance(received, pb.UpdateReport):
+        received.ClearField("train_seconds")
     return cases if has_cases and allowance.has_scores else None
 
 

@@ -9,7 +9,7 @@ hub:
 invitation: {existingSecret: our-invitation}
 policy:
   datasets: [{name: brats, format: brats2023, volume: {persistentVolumeClaim: {claimName: brats-scans}}}]
-  approval: manual
+  privacy: {exactResults: true}
   schedule: {timeZone: Europe/London, windows: [{start: "19:00", end: "07:00"}]}
   gpus: {tolerations: [{key: nvidia.com/gpu, operator: Exists}]}
 proxy: {url: "http://proxy.hospital.example:3128/"}

@@ -56,7 +56,8 @@ def write_nnunet(folder, cases=4, **declared):
 
 def configured(folder, training=PRIVATE, privacy=None, **data):
     spec = {"model": {"auto": {"effort": "quick"}}, "data": {"dataset": "data", **data}, "training": training}
-    policy = {"privacy": privacy or {}, "datasets": [{"name": "data", "volume": {"hostPath": {"path": str(folder)}}}]}
+    privacy = {"exactResults": True, "minCases": 0} | (privacy or {})
+    policy = {"privacy": privacy, "datasets": [{"name": "data", "volume": {"hostPath": {"path": str(folder)}}}]}
     documents = [
         {"apiVersion": "fedward.io/v1alpha1", "kind": kind, "metadata": {"name": "north"}, "spec": content}
         for kind, content in (("FederatedJob", spec | {"sites": {"names": ["north"]}}), ("SitePolicy", policy))

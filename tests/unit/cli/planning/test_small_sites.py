@@ -7,6 +7,7 @@ from tests.unit.cli.scans import write_site
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.saving import configure_for_hub
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import choose_variants
 from fedward_cli.local.plan import plan_summary
@@ -34,7 +35,7 @@ def job_at(root, sites, *overrides):
     resources = [("FederatedJob", "job", job)]
     for site in sites:
         dataset = {"name": "data", "volume": {"hostPath": {"path": site}}}
-        resources.append(("SitePolicy", site, {"datasets": [dataset], "privacy": {"minCases": 5}}))
+        resources.append(("SitePolicy", site, {"datasets": [dataset], "privacy": {"exactResults": True}}))
     documents = [
         {"apiVersion": "fedward.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}
         for kind, name, spec in resources
@@ -59,6 +60,29 @@ def test_the_plan_shows_what_each_site_lacks(root):
     lines = [" ".join(line.split()) for line in screen.splitlines()]
     assert "north yes no: lacks 10 patients yes" in lines
     assert "south yes no: lacks 18 patients no: lacks 8 patients" in lines
+
+
+def test_a_policy_without_a_choice_of_protection_starts_no_run(root):
+    job_at(root, ["north"])
+    (root / "job.yaml").write_text((root / "job.yaml").read_text().replace("exactResults: true", "minCases: 5"))
+    with pytest.raises(InputError, match=r"north: .*patientBudget: .*exactResults: true"):
+        configure_job(Request(root / "job.yaml", ()).job(), print).check_local()
+
+
+def test_a_saved_job_is_planned_for_the_default_min_cases_but_a_run_on_folders_is_not(root):
+    job = Request(None, [f"north={root / 'north'}"], test_fraction=0.2).job()
+    under_policy = configure_job(job_at(root, ["north"]), print, runs_here=False).plan()
+
+    assert under_policy.data.fits_split
+    assert configure_for_hub(job, print).plan().data == under_policy.data
+    assert not configure_job(job, print).plan().data.fits_split
+
+
+def test_a_job_is_saved_from_a_sample_that_is_too_small_for_a_hospital(root):
+    said = []
+    job = configure_for_hub(Request(None, [f"tiny={root / 'tiny'}"]).job(), said.append)
+    assert job.plan().sites == ("tiny",)
+    assert any(line.startswith("warning: ") and "minCases of 5" in line for line in said)
 
 
 def test_a_site_below_its_min_cases_is_named(root):

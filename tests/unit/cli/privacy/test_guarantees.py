@@ -28,7 +28,7 @@ def segmentation(private):
 
 def test_chosen_weights_without_rounds_get_no_reassurance():
     plan = head({"targetEpsilon": 1}, rounds={"count": 0}, model={"initial": "a" * 64})
-    found = review(subject(plan, policy(privacy={"minCases": 10, "patientBudget": {"epsilon": 1}})))
+    found = review(subject(plan, policy(privacy={"minCases": 10})))
     assert found.warnings[0].startswith(HELD_OUT)
     assert any("supplied weights" in each for each in found.warnings)
     assert "nothing limits what can be learnt about a patient from its scores" in found.guarantee

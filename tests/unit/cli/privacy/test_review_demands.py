@@ -59,16 +59,13 @@ def test_every_field_of_the_request_changes_the_review(field):
     assert facts(changed) != facts(BASE)
 
 
-@pytest.mark.parametrize(
-    ("allowed", "is_ignored", "warns"), [(None, False, True), ([], True, False), (["urgent"], False, False)]
-)
-def test_the_review_says_whether_a_priority_is_granted(allowed, is_ignored, warns):
+@pytest.mark.parametrize(("allowed", "is_ignored"), [(None, True), ([], True), (["urgent"], False)])
+def test_the_review_says_whether_a_priority_is_granted(allowed, is_ignored):
     asked = site_job(podTemplate={"priorityClassName": "urgent"}).pod_template
     found = review(
         subject(rules=policy(allowedPriorityClasses=allowed), pod_template=asked, approved_before=(site_job(),))
     )
 
     assert ("ignores" in dict(found.facts)["Placement"]) == is_ignored
-    assert any("urgent" in each for each in found.warnings) == warns
     assert "urgent" in dict(found.facts)["Differences"]
     assert "Placement" in as_text(found, is_short=True)

@@ -51,7 +51,7 @@ def test_each_sheet_admits_that_two_jobs_can_show_a_score_despite_min_cases(exte
     plan = head(evaluation={"externalSites": external})
     found = review(as_study(job(plan, minCases=5)))
     texts = [dict(found.opening)["The worst that could happen"], dict(found.coverage)["Added risk"], found.warnings[0]]
-    assert [("minimum group size" in text, "maxEpsilon" in text) for text in texts] == [(True, True)] * 3
+    assert [("minimum group size" in text, "patientBudget" in text) for text in texts] == [(True, True)] * 3
 
 
 def test_the_sheet_says_what_ending_the_study_deletes():

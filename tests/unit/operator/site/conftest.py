@@ -100,8 +100,14 @@ def site_job(plan=None, /, **changes):
     return SiteJobSpec.model_validate(fields | changes)
 
 
-def policy(**changes):
+def bare_policy(**changes):
     return SitePolicySpec.model_validate({"datasets": [{"name": "brats", "volume": VOLUME}]} | changes)
+
+
+def policy(*, privacy=None, **changes):
+    """Return a policy that admits a job at once, and lets all its figures leave, except for the `changes`."""
+    privacy = {"exactResults": True, "minCases": 0} | (privacy or {})
+    return bare_policy(**{"approval": "automatic", "privacy": privacy} | changes)
 
 
 def resource(name, spec, **metadata):

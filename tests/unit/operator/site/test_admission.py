@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.unit.operator.site.conftest import NOW, VOLUME, plan_for, policy, resource, site_job
+from tests.unit.operator.site.conftest import NOW, VOLUME, bare_policy, plan_for, policy, resource, site_job
 
 from fedward_operator import naming
 from fedward_operator.api.policy import Schedule
@@ -21,10 +21,17 @@ from fedward_operator.site.admission import (
     select,
 )
 from fedward_operator.site.views import view_site_job
-from fedward_protocol.plan import Data, DifferentialPrivacy, Evaluation, Model, Rounds, Script, Training
+from fedward_protocol.plan import Data, DifferentialPrivacy, Evaluation, Model, Rounds, ScoreNoise, Script, Training
 from fedward_protocol.quantities import parse_quantity
 
 INSTALLED = "example.org/trainer:1"
+DIGEST = "@sha256:" + "1" * 64
+PROGRAM = Model(script=Script(files={"train.py": "pass"}))
+
+
+def private_plan(epsilon, **changes):
+    training = Training(differential_privacy=DifferentialPrivacy(target_epsilon=epsilon))
+    return plan_for(**{"training": training, "evaluation": Evaluation(noise=ScoreNoise(epsilon=epsilon))} | changes)
 
 
 def verdict(job, rules, approval=None, now=NOW):
@@ -41,7 +48,7 @@ def test_a_job_that_meets_all_rules_is_admitted_with_the_limits_as_defaults():
 @pytest.mark.parametrize(
     ("requested", "rules", "given"),
     [
-        ("urgent", {}, "urgent"),
+        ("urgent", {}, None),
         ("urgent", {"priorityClassName": "idle"}, "idle"),
         ("urgent", {"allowedPriorityClasses": []}, None),
         ("urgent", {"allowedPriorityClasses": ["urgent"]}, "urgent"),
@@ -88,27 +95,67 @@ def test_rejected_takes_precedence_over_pending(job, rules, reason):
     assert rejected.reason == reason
 
 
-def test_a_budget_for_patients_admits_jobs_with_differential_privacy():
-    private = Training(differential_privacy=DifferentialPrivacy(target_epsilon=8))
-    rules = policy(privacy={"patientBudget": {"epsilon": 8}})
-    assert isinstance(verdict(site_job(plan_for(training=private)), rules), Admitted)
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({}, None),
+        ({"evaluation": Evaluation()}, "ScoreNoiseRequired"),
+        ({"evaluation": Evaluation(external_sites=("north",))}, "ScoreNoiseRequired"),
+        ({"evaluation": Evaluation(), "model": PROGRAM}, None),
+        ({"evaluation": Evaluation(external_sites=("north",)), "model": PROGRAM}, "ScoreNoiseRequired"),
+    ],
+)
+def test_a_budget_for_patients_admits_no_job_that_needs_exact_scores_even_beside_exact_results(changes, reason):
+    rules = policy(privacy={"patientBudget": {"epsilon": 8}, "exactResults": True})
+    assert getattr(verdict(site_job(private_plan(8, **changes)), rules), "reason", None) == reason
+
+
+@pytest.mark.parametrize(
+    ("privacy", "is_new", "reason"),
+    [
+        ({}, True, "ProtectionNotChosen"),
+        ({"evaluation": {"maxEpsilon": 8}, "budget": {"epsilon": 8}}, True, "ProtectionNotChosen"),
+        ({"exactResults": True}, True, "ApprovalPending"),
+        ({"patientBudget": {"epsilon": 8}}, True, "ApprovalPending"),
+        ({}, False, "ApprovalPending"),
+        ({"exactResults": False}, False, "ProtectionNotChosen"),
+    ],
+)
+def test_by_default_a_job_waits_for_the_choice_of_a_protection_and_then_for_a_person(privacy, is_new, reason):
+    pending = admit(site_job(private_plan(8)), bare_policy(privacy=privacy), INSTALLED, None, NOW, is_new=is_new)
+    assert isinstance(pending, Pending)
+    assert pending.reason == reason
+
+
+@pytest.mark.parametrize(
+    ("suffix", "is_new", "reason"),
+    [
+        (":latest", True, "ImageNotPinned"),
+        (DIGEST, True, None),
+        (f":latest{DIGEST}", True, None),
+        (":latest", False, None),
+    ],
+)
+def test_a_new_job_names_its_own_image_with_a_digest(suffix, is_new, reason):
+    job = site_job(image=f"example.org/own{suffix}")
+    found = admit(job, policy(allowedImages=["example.org/*"]), INSTALLED, None, NOW, is_new=is_new)
+    assert getattr(found, "reason", None) == reason
 
 
 @pytest.mark.parametrize("budget", [{"epsilon": 3}, {"epsilon": 8, "delta": 1e-6}])
 def test_a_job_that_exceeds_the_whole_budget_is_rejected_unless_it_was_admitted_before(budget):
-    job = site_job(plan_for(training=Training(differential_privacy=DifferentialPrivacy(target_epsilon=8))))
+    job = site_job(private_plan(8))
     rules = policy(privacy={"patientBudget": budget})
     assert verdict(job, rules).reason == "BudgetTooSmall"
     assert isinstance(admit(job, rules, INSTALLED, None, NOW, is_new=False), Admitted)
 
 
-@pytest.mark.parametrize(("pattern", "image"), [("(.*)", None), (None, "example.org/own:1")])
+@pytest.mark.parametrize(("pattern", "image"), [("(.*)", None), (None, f"example.org/own{DIGEST}")])
 def test_a_jobs_own_pattern_or_code_does_not_replace_the_hospitals_declaration_of_patients(pattern, image):
-    private = Training(differential_privacy=DifferentialPrivacy(target_epsilon=3))
-    job = site_job(plan_for(training=private, data=Data(dataset="brats", patient_pattern=pattern)), image=image)
+    job = site_job(private_plan(3, data=Data(dataset="brats", patient_pattern=pattern)), image=image)
 
     def under(privacy, **known):
-        return admit(job, policy(privacy=privacy, allowedImages=["example.org/own:1"]), INSTALLED, None, NOW, **known)
+        return admit(job, policy(privacy=privacy, allowedImages=["example.org/*"]), INSTALLED, None, NOW, **known)
 
     budget = {"patientBudget": {"epsilon": 3}}
     assert under(budget, undeclared={"brats"}).reason == "PatientsUndeclared"
@@ -151,11 +198,11 @@ def test_another_job_needs_another_approval(change):
     ("image", "patterns", "is_allowed"),
     [
         (INSTALLED, (), True),
-        ("example.org/a/b:1", ("example.org/a/b:*",), True),
-        ("example.org/a/b:1", ("example.org/*",), False),
-        ("example.org/a/b:1", ("example.org/*/*",), True),
-        ("evil.org/example.org/a:1", ("example.org/*",), False),
-        ("exampleXorg/a:1", ("example.org/*",), False),
+        (f"example.org/a/b:1{DIGEST}", ("example.org/a/b:*",), True),
+        (f"example.org/a/b{DIGEST}", ("example.org/*",), False),
+        (f"example.org/a/b{DIGEST}", ("example.org/*/*",), True),
+        (f"evil.org/example.org/a{DIGEST}", ("example.org/*",), False),
+        (f"exampleXorg/a{DIGEST}", ("example.org/*",), False),
         ("example.org/a@sha256:" + "2" * 64, ("example.org/a@sha256:" + "1" * 64,), False),
     ],
 )
@@ -264,7 +311,7 @@ RESEARCH = {"key": "pool", "value": "research", "effect": "NoSchedule"}
 @pytest.mark.parametrize(
     ("allowed", "requested", "reason"),
     [
-        (None, {"operator": "Exists"}, None),
+        (None, RESEARCH, "TolerationNotAllowed"),
         ([RESEARCH], RESEARCH, None),
         ([{"key": "pool", "operator": "Exists"}], RESEARCH, None),
         ([], RESEARCH, "TolerationNotAllowed"),

@@ -128,7 +128,7 @@ def test_a_trainer_is_restarted_when_its_resources_change(changes, is_restarted)
 
 
 def test_a_new_field_with_a_default_restarts_no_trainer_and_needs_no_new_approval():
-    privacy = create_model("Newer", __base__=Privacy, added=(bool, False))()
+    privacy = create_model("Newer", __base__=Privacy, added=(bool, False))(min_cases=0)
     newer = create_model("NewerJob", __base__=SiteJobSpec, added=(bool, False)).model_validate(JOB.model_dump())
     rules = POLICY.model_copy(update={"privacy": privacy})
     assert resources.basis_of(newer, rules, ADMITTED) == resources.basis_of(JOB, POLICY, ADMITTED)
@@ -143,6 +143,14 @@ def test_what_a_site_keeps_restarts_the_trainer_with_a_token_that_contains_it(fi
     found = verify(base64.b64decode(secret["data"]["job-token"]), key.public_key(), NOW, SETTINGS.site)
     assert found.model_dump(by_alias=True)[field] == value
     assert resources.basis_of(JOB, rules, ADMITTED) != resources.basis_of(JOB, policy(), ADMITTED)
+
+
+@pytest.mark.parametrize(("privacy", "is_noisy"), [({}, False), ({"patientBudget": {"epsilon": 8}}, True)])
+def test_the_token_of_a_dataset_with_a_budget_forbids_exact_scores(privacy, is_noisy):
+    key = Ed25519PrivateKey.generate()
+    secret = resources.token_secret(OWNER, JOB, policy(privacy=privacy), "0" * 32, key, SETTINGS, NOW)
+    found = verify(base64.b64decode(secret["data"]["job-token"]), key.public_key(), NOW, SETTINGS.site)
+    assert found.noisy_scores is is_noisy
 
 
 def test_the_token_contains_the_policys_privacy_rules():

@@ -38,7 +38,7 @@ class Hospital(Api):
         self.gateway = Gateway()
         self.trail = AuditTrail(self.gateway.send, lambda: self.now)
         self.caches = SiteCaches(self.changed, lambda _: None, lambda _: None)
-        rules = offering({"allowedImages": ["own"], "concurrency": 4}, approval="manual", until="2030-01-01")
+        rules = offering({"allowedImages": ["own@*"], "concurrency": 4}, approval="manual", until="2030-01-01")
         self.caches.policies.put(resource("policy", rules))
         clock = iter(range(0, 10**6, 100)).__next__
         writer = conditions.StatusWriter(self, SITE_JOB, self.caches.site_jobs, lambda: False, clock)
@@ -218,8 +218,8 @@ async def test_a_jobs_own_approval_outlasts_the_study(hospital):
 
 
 async def test_a_job_with_its_own_image_covers_nothing(hospital):
-    hospital.submit("own", image="own")
-    hospital.submit("again", image="own")
+    hospital.submit("own", image=f"own@sha256:{'1' * 64}")
+    hospital.submit("again", image=f"own@sha256:{'1' * 64}")
     hospital.approve("own", until="2026-03-05")
     assert [await hospital.verdict(name) for name in ("own", "again")] == [RUNS, WAITS]
 

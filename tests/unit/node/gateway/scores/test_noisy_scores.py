@@ -16,6 +16,7 @@ from fedward_protocol.plan import DifferentialPrivacy, Training
 from fedward_protocol.wire import federation_pb2 as pb
 
 SCORES = classified(np.linspace(0.1, 0.9, 200), [0] * 100 + [1] * 100)
+UNDER_BUDGET = {"patient_budget": PatientBudget(epsilon=8), "noisy_scores": True}
 REGIONS = {"liver": ("liver",), "tumour": ("tumour",)}
 
 
@@ -124,6 +125,29 @@ async def test_a_private_job_spends_its_epsilon_once_and_its_update_has_no_exact
     assert [field.name for field, _ in report.summaries.ListFields()] == ["noisy_classes"]
     assert (list(report.metrics), report.train_seconds, math.isnan(report.train_loss)) == (["auc"], 0, True)
     assert spent(site) == 8
+
+
+@pytest.mark.parametrize("test", [False, True])
+async def test_under_a_budget_an_evaluation_without_noise_releases_nothing(site, test):
+    new_job(site)
+    assert (await released(site, trainers_evaluation(site, SCORES, test=test))).metrics
+
+    left = await released(site, trainers_evaluation(site, SCORES, test=test), **UNDER_BUDGET)
+
+    assert {field.name for field, _ in left.ListFields()} - {"test"} == {"round", "model_digest"}
+    assert site.audit.of("attend")[-1]["validation_cases"] == 0
+
+
+async def test_under_a_budget_an_update_without_noisy_scores_has_no_exact_figure(site, make_update):
+    new_job(site, rounds=2)
+    private = Training(differential_privacy=DifferentialPrivacy(target_epsilon=8))
+    site.plan = site.plan.model_copy(update={"training": private})
+
+    update = make_update(uid=site.plan.job.uid, round_number=2)
+    report = await submit_with_scores(site, update, epsilon=7.9, **UNDER_BUDGET)
+
+    assert (dict(report.metrics), report.HasField("summaries"), report.train_seconds) == ({}, False, 0)
+    assert math.isnan(report.train_loss)
 
 
 async def test_a_patient_may_train_in_one_job_and_be_held_out_in_the_next(site, make_update):
