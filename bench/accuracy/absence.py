@@ -33,16 +33,16 @@ from PIL import Image
 from bench import Row
 from bench.accuracy import simulation
 from bench.accuracy.data_sets import hospitals_in
+from bench.reading import load_examples
+from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
 from fedward_imaging.classification import head
 from fedward_imaging.classification.exact_fit import ExactFit, first_tensors, penalty_in
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.logistic import log_losses
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.datasets.job_cases import Split
 from fedward_imaging.segmentation.cases import load_cases
-from fedward_imaging.segmentation.validation import score_case
 from fedward_imaging.survey import survey
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.pretrained import find_weights

@@ -33,13 +33,13 @@ from bench.accuracy.data_sets import hold_out_test_patients
 from bench.accuracy.hospitals import read_plan
 from bench.accuracy.noisy_scores import cost_of_noise
 from bench.commands import FEDWARD, cpu_seconds
+from bench.reading import load_examples
 from fedward_cli.data.pooling import write_pool
 from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.datasets.cases import SPLITS
-from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.training.pretrained import find_weights
 from fedward_node.trainer.programs.private_sums import PrivateSums

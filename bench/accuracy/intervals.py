@@ -17,7 +17,7 @@ from scipy.special import softmax
 from sklearn.metrics import roc_auc_score
 
 from bench import Row
-from fedward_protocol.scores.estimates.histograms import histograms
+from bench.scoring import histograms
 from fedward_protocol.scores.estimates.intervals import Estimate, macro_average
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS, UNLIMITED, mean_interval, summarise
 from fedward_protocol.scores.estimates.predictions import Floats

@@ -10,8 +10,7 @@ from pathlib import Path
 from bench.accuracy.data_sets import Sites, files_of
 from bench.accuracy.heart_slices import patient_of
 from bench.accuracy.hospitals import DATA
-from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.splits.split import divide
+from bench.reading import cases_by_split
 
 _PARTS = {"training": "train", "validation": "val"}
 
@@ -21,10 +20,9 @@ def deal_again(sites: Sites, count: int, folder: Path) -> Sites:
     dealt = {f"site-{number:02}": folder / f"site-{number:02}" for number in range(count)}
     patients: dict[str, dict[str, list[dict[str, str]]]] = {part: defaultdict(list) for part in _PARTS.values()}
     for site in sites.values():
-        cases = find_cases(site).cases
-        for case, part in zip(cases, divide(site, cases, DATA, seed=0), strict=True):
-            files = files_of(case)
-            patients[_PARTS[part]][patient_of(files["name"])].append(files)
+        for part, cases in cases_by_split(site, DATA, seed=0).items():
+            for files in map(files_of, cases):
+                patients[_PARTS[part]][patient_of(files["name"])].append(files)
 
     description = json.loads((next(iter(sites.values())) / "dataset.json").read_text())
     description.pop("patients", None)

@@ -24,6 +24,7 @@ import yaml
 from bench import Row
 from bench.accuracy.data_sets import hold_out_test_patients
 from bench.commands import FEDWARD
+from bench.scoring import score_case
 from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.cases import load_cases
@@ -31,7 +32,6 @@ from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe, Features
 from fedward_imaging.segmentation.networks import add_backbone, build_network, initialise
 from fedward_imaging.segmentation.probe_fit import ProbeFit
 from fedward_imaging.segmentation.probe_windows import WindowStore
-from fedward_imaging.segmentation.validation import score_case
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.cache import Cache
 from fedward_node.trainer.programs.private_sums import PrivateSums

@@ -29,11 +29,11 @@ import torch
 from bench import Row
 from bench.accuracy.data_sets import hospitals_in
 from bench.accuracy.simulation import federate
+from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
 from fedward_imaging.datasets.cases import VALIDATION
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.segmentation.specification import has_slice_network
-from fedward_imaging.segmentation.validation import score_case
 from fedward_imaging.survey import survey
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.cache import Cache

@@ -30,10 +30,10 @@ from bench.accuracy.hospitals import DATA, is_among
 from bench.accuracy.more_sites import deal_again
 from bench.accuracy.recipes import AUGMENTATION_IN_3D
 from bench.commands import FEDWARD, cpu_seconds
+from bench.reading import cases_by_split
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE
 from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.splits.split import divide
 from fedward_protocol.pretrained import MOBILENET_V3
 
 NNUNET = "nnunet"
@@ -234,8 +234,7 @@ def _train_nnunet(size: Size, sites: Sites, test: Path, folder: Path) -> None:
         "test": [files_of(case) for case in find_cases(test).cases],
     }
     for site in sites.values():
-        cases = find_cases(site).cases
-        for case, part in zip(cases, divide(site, cases, DATA, seed=0), strict=True):
-            task[part].append(files_of(case))
+        for part, cases in cases_by_split(site, DATA, seed=0).items():
+            task[part] += map(files_of, cases)
     (folder / "task.json").write_text(json.dumps(task))
     cpu_seconds("-m", "bench.accuracy.nnunet_pooled", folder, OMP_NUM_THREADS="1")

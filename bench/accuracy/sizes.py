@@ -28,11 +28,11 @@ from PIL import Image
 from bench import Row
 from bench.accuracy.data_sets import files_of, hospitals_in
 from bench.accuracy.simulation import federate, load_model
+from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.segmentation.networks import build_network
-from fedward_imaging.segmentation.validation import score_case
 from fedward_imaging.survey import survey
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.cache import Cache

@@ -148,7 +148,7 @@ def with_fedward(folder: Path, spacing: tuple[float, ...], *, scores: bool) -> C
     from fedward_node.trainer.programs.segmentation import build_network, load_cases
 
     # isort: split
-    from fedward_imaging.segmentation.validation import score_case
+    from bench.scoring import score_case
 
     plan = plan_at(spacing)
     _, threads = prepare_device()

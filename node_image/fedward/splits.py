@@ -72,17 +72,6 @@ def identifiers(values: Iterable[Any], what: str) -> list[str]:
     return [str(each) for each in plain]
 
 
-def divide(cases: list[T], patients: list[str], job: Job) -> Split[T]:
-    """Divide cases by patient into training, validation and test, by the same rules as the built-in tasks.
-
-    `patients` names the patient of each case.
-
-    Raises:
-        RefusedError: `cases` is empty, or `patients` does not have one entry for each case.
-    """
-    return by_part(cases, parts_of(cases, patients, job))
-
-
 def by_part(cases: list[T], parts: list[Part]) -> Split[T]:
     """Sort cases into training, validation and test lists; `parts` names each case's split, or "unused" to omit it."""
 
@@ -90,15 +79,6 @@ def by_part(cases: list[T], parts: list[Part]) -> Split[T]:
         return [case for case, part in zip(cases, parts, strict=True) if part == wanted]
 
     return Split(cases_in("training"), cases_in("validation"), cases_in("test"))
-
-
-def parts_of(cases: list[T], patients: list[str], job: Job) -> list[Part]:
-    """Return each case's split in this job: "training", "validation", "test" or "unused".
-
-    Raises:
-        RefusedError: there is no case, or not one patient for each.
-    """
-    return place(cases, patients, job).parts
 
 
 def place(cases: Sequence[object], patients: list[str] | None, job: Job, proposed: Sequence[Part] = ()) -> Placement:

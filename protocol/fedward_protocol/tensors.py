@@ -318,16 +318,6 @@ def has_covariance(tensors: Mapping[str, NDArray[np.floating]]) -> bool:
     return SCAN_PROFILE in tensors and bool(tensors[SCAN_PROFILE][SCAN_PROFILE_LENGTH:].any())
 
 
-def encode_update(path: Path, source: BlockSource, model: Layout, encoding: Encoding) -> FileDigest:
-    """Write an update of `model` to `path` as a safetensors file, replacing the file atomically and durably.
-
-    Raises:
-        RefusedError: STORAGE_FULL; nothing is left behind then.
-    """
-    with refusing_when_full(), replacing(path) as file:
-        return write_update(file, source, model, encoding)
-
-
 def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: Encoding) -> FileDigest:
     """Write an update of `model`; each block of `source` is read once, and the same values give the same bytes."""
     layout = model.encoded(encoding)

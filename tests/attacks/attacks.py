@@ -20,6 +20,7 @@ from unittest import mock
 
 import numpy as np
 import torch
+from tests.unit.protocol.updates import encode_update
 from tests.unit.server.aggregator_bench import DAY, PLAN, Bench, ManualClock, SiteClient, update
 from torch import Tensor, nn
 from torch.nn.functional import cross_entropy
@@ -41,7 +42,7 @@ from fedward_protocol.plan import (
     Rounds,
     Training,
 )
-from fedward_protocol.tensors import Layout, TensorFile, Values, encode_update, read_tensors, write_tensors
+from fedward_protocol.tensors import Layout, TensorFile, Values, read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import transfers
 from fedward_server.aggregation import aggregate_round

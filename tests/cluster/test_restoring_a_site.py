@@ -17,6 +17,7 @@ from hack.kube.waiting import wait_until
 from tests import tutorials
 from tests.cluster.invitations import Invitation
 from tests.process.in_process import fedward
+from tests.unit.node.gateway.budgets.charges import charge
 
 from fedward_node.gateway.audit_log.audit import AuditLog, read_records, verify
 from fedward_node.gateway.budgets.ledger import Ledger
@@ -41,7 +42,7 @@ def make_claims(plane, namespace, *claims):
 def send_update(pod):
     """Charge and record an update with ε = 7, as the gateway does."""
     with paused_gateway(Paths(pod / "state", pod / "audit", pod / "tls", pod)), AuditLog(pod / "audit") as log:
-        Ledger(pod / "state/ledger.db").charge("liver-ct", "job/1/1/aa/aa", None, None)
+        charge(Ledger(pod / "state/ledger.db"), "liver-ct", "aa", None, None)
         facts = {"job": "research/first", "job_uid": "job", "attempt": 1, "round": 1, "digest": "aa", "nbytes": 1}
         log.append("update", facts | {"dataset": "liver-ct", "reported_epsilon": 7, "reported_delta": 1e-5})
 

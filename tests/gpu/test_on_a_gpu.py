@@ -126,8 +126,8 @@ def test_a_local_run_counts_only_the_free_memory(cuda):
 
 def test_a_site_stays_within_its_share_while_it_scores_a_larger_scan(cuda, monkeypatch, request):
     import torch
+    from tests.unit.imaging.segmentation.predicted_masks import predict
 
-    from fedward_imaging.segmentation.inference import predict
     from fedward_imaging.segmentation.networks import build_network
     from fedward_imaging.training.device import free_gpu_memory, prepare_device
 

@@ -15,10 +15,11 @@ SLICES = models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "S
 
 def work(network, plan, cases, folder):
     """Take two steps; return the weights, the metrics of a case, and a prediction."""
+    from bench.scoring import score_case
+
     from fedward.models import arrays_of
     from fedward_imaging.segmentation.inference import segment
     from fedward_imaging.segmentation.training import train, try_step
-    from fedward_imaging.segmentation.validation import score_case
     from fedward_imaging.training.checkpoint import Checkpoint
     from fedward_node.trainer.programs.dp_sgd import DpSgd
 

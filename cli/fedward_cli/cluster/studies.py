@@ -47,11 +47,6 @@ def approve_study(request: Request, digest: str, last_day: str, run: Kubectl = k
     wait_for_operator(is_accepted, problem, namespace)
 
 
-def approved_studies(namespace: str | None, run: Kubectl = kubectl) -> list[StudyApprovalDict]:
-    """Return the approvals of studies that are in force."""
-    return [study for job in _views(namespace, run) if (study := _study_of(job))]
-
-
 def describe(study: StudyApprovalDict) -> str:
     return f"The study of {study['job']} is approved until {study['until']}, by {study['user']}."
 

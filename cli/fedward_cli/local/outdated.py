@@ -58,13 +58,6 @@ def reading_data(folder: Folder, plan: Plan, data: Mapping[str, Path]) -> Iterat
                 _record_end(folder, site, data[site])
 
 
-def record_data(result: Result, folder: Folder, data: Mapping[str, Path]) -> None:
-    """Store the digest of each site's present data as that of a completed run. Runs themselves use `reading_data`."""
-    del result
-    for site, root in data.items():
-        _record_end(folder, site, root)
-
-
 def _record_end(folder: Folder, site: str, root: Path) -> None:
     with suppress(OSError):  # a full disk must not fail a completed run
         write_file(digest_path(folder, site), DataFiles(root, folder.out).digest())

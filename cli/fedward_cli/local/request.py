@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 from collections.abc import Mapping, Sequence
@@ -161,9 +160,3 @@ class Request:
             Override("evaluation.externalSites", external or None, "--external-site"),
         ]
         return [each for each in flags if each.value is not None]
-
-
-def override(name: str, value: object) -> str:
-    """Format a field's name and value as the NAME=VALUE argument of `--set`."""
-    text = json.dumps(value, default=lambda each: each.tolist() if hasattr(each, "tolist") else os.fspath(each))
-    return f"{name}={text}"

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from fedward_cli.records.files import LARGEST, Count, Value
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.records import Record
-from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
 from fedward_protocol.scores.overall import WITHHELD, mean_of_sites, mean_over_cases
 
@@ -17,8 +16,6 @@ if TYPE_CHECKING:
 
 OF_SITES = name_of_mean(AUC).removeprefix(AUC)
 """The suffix of a metric's name that marks a mean of the sites' AUCs, as opposed to the AUC of all cases."""
-
-BRATS_LABELS = tuple(brats.LABELS)
 
 
 class Mean(Record):

@@ -452,10 +452,6 @@ class Result(Record):
         direction = self.direction if is_chosen else direction_of(metric, self.regions)
         return {"maximize": 1, "minimize": -1, None: 0}[direction]
 
-    def minimizes(self, metric: str) -> bool:
-        """Return whether lower values of a metric are better."""
-        return metric == self.metric and self.direction == "minimize"
-
     @property
     def seconds(self) -> float | None:
         """The duration of the run; None while it runs."""

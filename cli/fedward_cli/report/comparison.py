@@ -40,11 +40,6 @@ _FOLD = "data.fold.number"
 _SPLIT_SETTINGS = fields_where(lambda effect: effect.split in (SplitEffect.TEST, SplitEffect.VALIDATION))
 
 
-def compare_runs(folders: Sequence[Path | str]) -> Table:
-    """Return the scores over all sites, with a column for each run."""
-    return RunComparison(folders).scores()
-
-
 class RunComparison:
     """A comparison of the scores, costs and settings of the runs in several folders.
 

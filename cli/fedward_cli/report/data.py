@@ -12,60 +12,6 @@ from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.reasons import Reason, describe
 
 STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")
-_GROUPS = {"dice": "Dice, 0 to 1, higher is better", "hd95": "HD95 in mm, lower is better"}
-"""The heading above each group of metrics that `columns` returns, by the prefix of the metrics' names."""
-_HEADINGS = {"": "mean", "wt": "WT", "tc": "TC", "et": "ET", "et_present": "ET*"}
-"""The headings of the regions of BraTS, in the order of the columns."""
-_MAX_OTHER_METRICS = 6
-_MAX_TROUBLES = 12
-
-
-@dataclass(frozen=True, slots=True)
-class Column:
-    """One metric as a column of a results table, with its unweighted mean over the sites and its worst site."""
-
-    name: str
-    group: str
-    heading: str
-    digits: int
-    mean: float
-    worst_site: str
-    worst: float
-
-
-def columns(result: Result) -> list[Column]:
-    """Return a table column for each validation metric of the final model: Dice, HD95, then others by name.
-
-    The report does not use this function, but it is part of the released API.
-    """
-    regions = () if result.is_brats else result.regions
-    in_table_of_labels = {f"{kind}_{region}" for kind in _GROUPS for region in regions}
-    found: dict[str, dict[str, float]] = {}
-    for site in result.sites:
-        for name, mean in site.metrics.items():
-            if mean.value is not None and name not in in_table_of_labels:
-                found.setdefault(name, {})[site.name] = mean.value
-    known: list[Column] = []
-    others: list[Column] = []
-    for name, values in sorted(found.items()):
-        kind, _, region = name.partition("_")
-        is_known = kind in _GROUPS
-        choose = max if result.direction_of(kind if is_known else name) < 0 or result.minimizes(name) else min
-        worst = choose(values, key=values.__getitem__)
-        (known if is_known else others).append(
-            Column(
-                name,
-                _GROUPS.get(kind, "Other metrics"),
-                _HEADINGS.get(region, region) if is_known else name,
-                1 if kind == "hd95" else 3,
-                sum(values.values()) / len(values),
-                worst,
-                values[worst],
-            )
-        )
-    order = list(_HEADINGS.values())
-    known.sort(key=lambda each: (each.group, order.index(each.heading) if each.heading in order else len(order)))
-    return known + others[:_MAX_OTHER_METRICS]
 
 
 def curves(records: Iterable[RoundRecord], metric: str) -> dict[str, dict[int, float]]:
@@ -173,31 +119,6 @@ def timings(records: Iterable[RoundRecord]) -> dict[str, list[float]]:
         row = sums.setdefault(record.site, [0.0] * len(STAGES))
         sums[record.site] = [total + seconds for total, seconds in zip(row, stages, strict=True)]
     return {site: row for site, row in sorted(sums.items()) if sum(row)}
-
-
-@dataclass(frozen=True, slots=True)
-class Trouble:
-    """A reason why something failed, how often, and at which sites."""
-
-    code: str
-    sentence: str
-    count: int
-    sites: Sequence[str]
-
-
-def troubles(result: Result, *, with_skipped: bool = True) -> list[Trouble]:
-    """Group the problems of a run by reason and detail, the most frequent first. This is part of the released API."""
-    groups: dict[tuple[str, str], list[str]] = {}
-    for problem in result.problems:
-        groups.setdefault((problem.reason, problem.detail), []).extend([problem.site or ""] * problem.count)
-    for site in result.sites:
-        if site.skipped_cases and with_skipped:
-            groups.setdefault((Reason.CASE_UNREADABLE, ""), []).extend([site.name] * site.skipped_cases)
-    found = [
-        Trouble(reason, explain(reason, detail), len(sites), sorted(set(sites) - {""}))
-        for (reason, detail), sites in groups.items()
-    ]
-    return sorted(found, key=lambda each: -each.count)[:_MAX_TROUBLES]
 
 
 def explain(reason: str, detail: str) -> str:

@@ -13,7 +13,6 @@ from typing import Any
 from fedward_cli.records import EXAMPLES
 from fedward_protocol.scores import brats
 
-BRATS_NAMES = brats.NAMES
 _MAX_FEATURED = 4
 _LINE_WIDTH = 5
 """The width of outlines in pixels. The report shows slices at less than half their size."""

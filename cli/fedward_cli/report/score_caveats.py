@@ -18,11 +18,6 @@ from fedward_protocol.text import listed
 _FEW_PATIENTS = 50
 
 
-def cautions(board: list[SplitScores]) -> Iterator[str]:
-    """Yield the caveats about a run's scores as text; `score_findings` yields them as records."""
-    return map(str, score_findings(board))
-
-
 def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
     """Yield the caveats that someone who quotes the scores must know, such as that an AUC is approximate."""
     scored = [(split, site) for split in board for site in split.sites]

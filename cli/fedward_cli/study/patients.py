@@ -436,16 +436,6 @@ def _add_earlier_runs(answer: Answer, folder: Folder, name: str) -> None:
     ]
 
 
-def at_hospital(name: str, namespace: str | None) -> list[str]:
-    """Search a hospital for a patient without erasing anything, and return the lines to print."""
-    return search_hospital(name, namespace).text(is_erased=False)
-
-
-def in_run(name: str, out: Path) -> list[str]:
-    """Search a local run for a patient without erasing anything, and return the lines to print."""
-    return search_run(name, out).text(is_erased=False)
-
-
 def _check_choice(places: set[str], only: Collection[str], kind: str, *, erase: bool) -> None:
     """Raise an InputError if `only` names a place without the patient, or if an erasure would be ambiguous.
 

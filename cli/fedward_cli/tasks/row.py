@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fedward_autoconfig.footprint import Footprint, ScanSize
 from fedward_cli.records.result import TaskRecord
 from fedward_protocol.plan import Plan
 
@@ -36,11 +35,9 @@ class TaskCommands:
         cautions: Returns the task's own warnings about what its updates reveal without noise.
         if_untrained: Returns the task's own remedy for a final model that still has its initial weights; may be empty.
         unused_fields: Returns the paths of fields that apply to the task, but have no effect on this plan.
-        footprint: A released field that nothing reads. The job's estimate has the cost of preprocessing.
         note_data: Stores in a run's folder what prediction needs to know of the sites' datasets, given their folders
             with the largest dataset first.
         has_examples: Whether the report shows example cases, which `write_examples` of its program draws.
-        has_private_baselines: A released field that has no effect: every private job can have baselines.
     """
 
     settings: Callable[[Plan], str]
@@ -52,8 +49,6 @@ class TaskCommands:
     purpose: Callable[[Plan, Callable[[list[str]], str]], str] = lambda *_: "predicts your labels from scans"
     cautions: Callable[[Plan], list[str]] = lambda _: []
     unused_fields: Callable[[Plan], set[str]] = lambda _: set()
-    footprint: Callable[[ScanSize, Plan, float], Footprint] | None = None
     note_data: Callable[[Path, Plan, Iterable[Path]], None] = lambda *_: None
     has_examples: bool = False
-    has_private_baselines: bool = True
     if_untrained: Callable[[Plan], str] = lambda _: ""

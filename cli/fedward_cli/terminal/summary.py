@@ -30,12 +30,6 @@ _DETAILS_OF_CLASSIFIERS = (*PREDICTIVE_VALUES, "log_loss")
 """The metrics of a built-in classifier that only the report shows."""
 
 
-def achievements(result: Result, folder: Path) -> Iterator[str]:
-    """Yield the lines that a completed run prints to standard output: its scores, and the next steps."""
-    yield from scores(result, folder)
-    yield from next_steps(result, folder)
-
-
 def scores(result: Result, folder: Path) -> Iterator[str]:
     """Yield the lines with a completed run's overall scores, followed by those of its sites."""
     return as_lines(_scores(result, folder))

@@ -185,13 +185,6 @@ def segment_without_postprocessing(
     return result
 
 
-def predict(network: torch.nn.Module, image: torch.Tensor, plan: Plan) -> NDArray[np.bool_]:
-    """Return the regions (regions, X, Y, Z) of a preprocessed image (channels, X, Y, Z), on its own grid."""
-    shape = tuple(image.shape[1:])
-    found = segment_prepared(network, image, Origin(shape, (1.0, 1.0, 1.0), whole(shape), np.eye(4)), plan)
-    return np.stack([found.mask(region) for region in range(len(region_names(plan.data)))])
-
-
 def slices_of(image: torch.Tensor, plan: Plan) -> torch.Tensor:
     """Return a preprocessed image as (slices, channels, A, B).
 

@@ -75,8 +75,3 @@ class MaskPair:
     @cached_property
     def false_lesions(self) -> int:
         return count_lesions(self.detection.false_voxels, self._margin)
-
-    @cached_property
-    def matched_pieces(self) -> int:
-        """The number of detected lesions, under its released name."""
-        return self.detection.detected

@@ -45,11 +45,6 @@ _MEASURES: dict[str, Callable[[_Region], float]] = {
 """The function that computes each per-region metric, by name. Directions, units and titles are in `known_metrics`."""
 
 
-def score(names: Sequence[str], truth: Mask, prediction: Mask, spacing: Sequence[float]) -> dict[str, float]:
-    """Return the Dice and HD95 scores of one case, given its true and predicted masks as (regions, X, Y, Z)."""
-    return score_regions(names, zip(names, truth, prediction, strict=True), spacing)
-
-
 def score_regions(
     names: Sequence[str],
     masks: Iterable[tuple[str, Mask, Mask]],
@@ -97,22 +92,6 @@ def dice(truth: Mask, prediction: Mask) -> float:
     """Return the Dice coefficient: 1 if both are empty, 0 if one is (Bakas et al., 2018)."""
     total = int(np.count_nonzero(truth) + np.count_nonzero(prediction))
     return 2.0 * int(np.count_nonzero(truth & prediction)) / total if total else 1.0
-
-
-def hd95(truth: Mask, prediction: Mask, spacing: Sequence[float]) -> float:
-    """Return the larger of the two directed 95th percentiles of surface distances, in millimetres.
-
-    0 if both are empty, `MISSED_MM` if one is (Bakas et al., 2018).
-    """
-    return _Surfaces(truth, prediction, spacing).hd95()
-
-
-def surface_dice(truth: Mask, prediction: Mask, spacing: Sequence[float], tolerance_mm: float) -> float:
-    """Return the share of both surfaces' voxels that lie within a tolerance of the other surface, as MONAI does.
-
-    1 if both are empty, 0 if one is.
-    """
-    return _Surfaces(truth, prediction, spacing).share_within(tolerance_mm)
 
 
 class _Surfaces:

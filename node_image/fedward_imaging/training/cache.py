@@ -36,14 +36,6 @@ _ENDING = ".case"
 _log = logging.getLogger(__name__)
 
 
-def is_cached(position: int, rate: float) -> bool:
-    """Return whether to cache the case at the index `position`, if the share `rate` of all cases is to be cached.
-
-    The cached cases are evenly spaced. Fedward no longer uses this released name, because it prefers training cases.
-    """
-    return int((position + 1) * rate) > int(position * rate)
-
-
 class _Disk:
     """The cache's space on one disk: an anonymous temporary file and, if it `is_lasting`, a file for each key.
 

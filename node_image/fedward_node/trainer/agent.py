@@ -44,17 +44,15 @@ from fedward_node.trainer.task_runner import TaskRunner
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING, Throughput
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
-from fedward_protocol.encodings.updates import Difference, write_update
-from fedward_protocol.files import FileDigest, refusing_when_full, replacing, sync_file
+from fedward_protocol.files import refusing_when_full, sync_file
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
-from fedward_protocol.plan import Encoding, Plan
+from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.loss import sampled_epsilon
 from fedward_protocol.quantities import CORE_TURNS
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED
 from fedward_protocol.scores.summaries import Summaries
-from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 
 REPORT_FAILURE_S = 60.0
@@ -590,13 +588,3 @@ async def _cancel(*tasks: asyncio.Task[Any] | None) -> None:
     for task in running:
         task.cancel()
     await asyncio.gather(*running, return_exceptions=True)
-
-
-def encode_difference(path: Path, trained: Path, model: Path, encoding: Encoding, *, packs: bool = False) -> FileDigest:
-    """Write the weights in the file `trained` minus those in `model` to `path`, encoded as an update.
-
-    Fedward itself no longer calls this; programs written for release 0.2 may.
-    """
-    after, before = TensorFile(trained), TensorFile(model)
-    with refusing_when_full(), replacing(path) as file:
-        return write_update(file, Difference(after, before), before.layout, encoding, packs=packs)

@@ -64,11 +64,8 @@ class State:
         for file in (path.with_suffix(".pb"), path, self.trained_path):
             file.unlink(missing_ok=True)
 
-    def tidy(self, round_number: int, model_digest: bytes = b"") -> None:
-        """Delete the updates of rounds before `round_number` and, if `model_digest` is given, all other models."""
-        for path in (self._folder / "models").iterdir():
-            if not path.name.startswith(model_digest.hex()):
-                path.unlink()
+    def tidy(self, round_number: int) -> None:
+        """Delete the updates of rounds before `round_number`."""
         for path in (self._folder / "updates").iterdir():
             if int(path.name.partition(".")[0]) < round_number:
                 path.unlink()

@@ -12,7 +12,6 @@ from fedward_operator.api.typed_dicts import (
     ConditionDict,
     DataWarningInStatusDict,
     FederatedJobStatusDict,
-    FederatedSiteStatusDict,
     SiteJobStatusDict,
     SitePolicyStatusDict,
 )
@@ -53,10 +52,6 @@ def training_start(status: FederatedJobStatusDict) -> str | None:
 
 def status_of_site_job(site_job: Manifest) -> SiteJobStatusDict:
     return site_job.get("status") or {}
-
-
-def status_of_site(site: Manifest) -> FederatedSiteStatusDict:
-    return site.get("status") or {}
 
 
 def status_of_policy(policy: Manifest) -> SitePolicyStatusDict:

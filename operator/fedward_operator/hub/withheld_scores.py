@@ -267,10 +267,5 @@ def with_earlier_splits(sizes: Mapping[str, SiteSize], earlier: EarlierModel | N
     return marked
 
 
-def withheld_scores(plan: Plan, statistics: Mapping[str, Statistics], min_cases: Mapping[str, int]) -> list[str]:
-    """Return the warnings of the `Outlook` that follows from the sites' shared statistics and `minCases`."""
-    return Outlook(plan, shared_sizes(statistics, min_cases)).warnings()
-
-
 def _with_causes(answers: Mapping[str, Answer]) -> str:
     return listed(f"{name} ({answer.cause})" for name, answer in answers.items())

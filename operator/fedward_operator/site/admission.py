@@ -400,15 +400,6 @@ def is_approval_outdated(job: SiteJobView, spec: SiteJobSpec, accepted: Collecti
     return find_approval(job, spec) is not None and runs_own_code(spec)
 
 
-def select(concurrency: int, candidates: Sequence[tuple[str, bool]]) -> set[str]:
-    """Return which jobs may run at once, given names and whether each is running, the oldest first.
-
-    Kept for programs of 0.2. The operator uses `queue.allocate`, which also follows the hub's order.
-    """
-    ordered = sorted(candidates, key=lambda candidate: not candidate[1])
-    return {name for name, _ in ordered[:concurrency]}
-
-
 def _plan_matches_request(plan: Plan, job: SiteJobSpec) -> bool:
     return (
         plan.digest().hex() == job.plan_digest

@@ -61,16 +61,6 @@ def select_recipe(draft: Draft, pool: CombinedStatistics) -> Recipe:
     return Recipe(best)
 
 
-def uses_probe(draft: Draft, pool: CombinedStatistics) -> bool:
-    """Return whether a job trains a DINOv2Probe, which is a linear head on frozen DINOv2 features."""
-    return select_recipe(draft, pool).network.is_probe
-
-
-def uses_slices(draft: Draft, pool: CombinedStatistics) -> bool:
-    """Return whether a job trains a 2D network on slices."""
-    return select_recipe(draft, pool).network.slices is not None
-
-
 def _ranked_networks(draft: Draft, pool: CombinedStatistics) -> Iterator[BuiltInNetwork]:
     # Weights without a plan are taken for those of a network from MONAI.
     if draft.get("model.initial") is None:

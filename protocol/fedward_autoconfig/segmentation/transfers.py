@@ -57,11 +57,6 @@ def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> in
     return max(FEWEST_ROUNDS, int(_TRANSFER_SHARE * site_steps * ASSUMED_STEP_S / transfer_s))
 
 
-def protects_updates(draft: Draft) -> bool:
-    """Return whether the job has noise, filters or secure aggregation. No rule uses this released name."""
-    return bool(draft.has_noise or draft.filters or draft.get("aggregation.secure"))
-
-
 def _large_model(draft: Draft, geometry: Geometry) -> int | None:
     """Return the model's number of parameters if the job's transfers are worth reducing; otherwise None.
 

@@ -14,6 +14,7 @@ import numpy as np
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.channels import secure_channel
+from tests.unit.protocol.updates import encode_update
 
 from fedward_node.gateway.calls.service import Gateway
 from fedward_node.gateway.metrics import Metrics
@@ -23,7 +24,7 @@ from fedward_protocol.pki import CertificateFolder, Identity, aggregator_name, g
 from fedward_protocol.plan import Data, Evaluation, JobIdentity, Model, Network, Plan, Privacy, Rounds, Transport
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import Server
-from fedward_protocol.tensors import Layout, encode_update
+from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import (
     FederationServicer,

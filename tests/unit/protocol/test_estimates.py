@@ -7,12 +7,13 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from bench.scoring import histograms
 from scipy import stats
 from scipy.special import expit, ndtr, softmax
 from sklearn.metrics import auc, recall_score, roc_auc_score
 
 from fedward_protocol.scores.estimates import roc
-from fedward_protocol.scores.estimates.histograms import MOST_CELLS, Cell, Group, Histogram, histograms, protect
+from fedward_protocol.scores.estimates.histograms import MOST_CELLS, Cell, Group, Histogram, protect
 from fedward_protocol.scores.estimates.intervals import Estimate, macro_average
 from fedward_protocol.scores.estimates.means import Moments, mean_interval, summarise
 

@@ -2,11 +2,11 @@
 
 import numpy as np
 import pytest
+from bench.scoring import histograms
 from scipy import stats
 from scipy.special import expit
 
 from fedward_protocol.scores.estimates import heterogeneity
-from fedward_protocol.scores.estimates.histograms import histograms
 from fedward_protocol.scores.estimates.means import summarise
 
 

@@ -13,6 +13,7 @@ import zstandard
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from tests.properties import SHARED_FIXTURES
+from tests.unit.protocol.updates import encode_update
 
 from fedward_protocol.files import digest_file
 from fedward_protocol.reasons import Reason, RefusedError
@@ -26,7 +27,6 @@ from fedward_protocol.tensors import (
     blocks,
     check_finite,
     chunk_data,
-    encode_update,
     largest_update_nbytes,
     open_update,
     read_chunks,

@@ -2,11 +2,12 @@
 
 import numpy as np
 import pytest
+from bench.scoring import histograms
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sklearn import calibration, metrics
 
-from fedward_protocol.scores.estimates.histograms import histograms, protect
+from fedward_protocol.scores.estimates.histograms import protect
 from fedward_protocol.scores.estimates.thresholds import (
     at_threshold,
     calibration_curve,

@@ -9,12 +9,13 @@ from datetime import UTC, datetime, timedelta
 import grpc
 import numpy as np
 from tests.unit.channels import secure_channel
+from tests.unit.protocol.updates import encode_update
 
 from fedward_protocol import rpc
 from fedward_protocol.pki import Authority, CertificateFolder, Identity, aggregator_name
 from fedward_protocol.plan import Data, JobIdentity, Model, Network, Plan, Rounds
 from fedward_protocol.rpc import Server
-from fedward_protocol.tensors import TensorFile, encode_update, write_tensors
+from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 from fedward_server import events

@@ -4,13 +4,14 @@ import asyncio
 from functools import partial
 from types import SimpleNamespace
 
+from tests.unit.protocol.updates import encode_update
 from tests.unit.server.aggregator_bench import DAY, FEDERATION, REF, SiteClient, update
 
 from fedward_node.gateway.updates.filters import filter_update
 from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol.encodings.updates import write_update
 from fedward_protocol.pki import Certificate, Identity
-from fedward_protocol.tensors import TensorFile, encode_update, write_tensors
+from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 
 

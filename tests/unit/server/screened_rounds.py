@@ -1,9 +1,10 @@
 """Screen and aggregate synthetic updates."""
 
 import numpy as np
+from tests.unit.protocol.updates import encode_update
 from tests.unit.server.aggregator_bench import PLAN, update_arrived
 
-from fedward_protocol.tensors import TensorFile, encode_update, write_tensors
+from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_server import events
 from fedward_server.aggregation import aggregate_round
 from fedward_server.models import Models

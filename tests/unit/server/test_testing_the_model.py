@@ -1,12 +1,12 @@
 """Selecting a model by AUC, and the test that follows."""
 
 import pytest
+from bench.scoring import histograms
 from tests.unit.server.metrics.simulated_job import SimulatedJob, update_arrived
 
 from fedward_protocol.label_check.evidence import Estimate, Evidence
 from fedward_protocol.plan import Data, Evaluation, Model, Target
 from fedward_protocol.reasons import Reason
-from fedward_protocol.scores.estimates.histograms import histograms
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries

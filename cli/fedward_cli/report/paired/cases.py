@@ -84,13 +84,6 @@ def held_out_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:
     return found
 
 
-def validation_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:
-    """Return the scored validation cases of a completed local run."""
-    folder = Folder(out)
-    sites = folder.read_plan().training_sites
-    return {key: case for site in sites for key, case in _of_site(folder, result, site, "validation").items()}
-
-
 def _of_site(folder: Folder, result: Result, site: str, split: Split) -> dict[CaseKey, ScoredCase]:
     # These are slow to import, and every report imports this module.
     from fedward_node.trainer.decisions import decided

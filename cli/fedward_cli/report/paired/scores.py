@@ -342,12 +342,6 @@ class PairedScores:
         return measure_mean(by_run, _limits(metric, runs[0].result))
 
 
-def pooled_auc_of(cases: Iterable[ScoredCase]) -> float | None:
-    """Return a classifier's AUC on some cases, averaged over the classes; None if no class has one."""
-    measured = measure_auc([[((Path(case.site), case.patient), case) for case in cases]])
-    return measured.estimate.value if measured else None
-
-
 def _has_one_class(cases: Iterable[ScoredCase]) -> bool:
     """Return whether no class has both positive and negative cases, which an AUC needs."""
     answers: dict[str, set[bool]] = defaultdict(set)

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Folder, Notice, notice_about
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
+from fedward_imaging.datasets.description import Description, invalid
 from fedward_protocol.datasets.notices import NoticeCode
-from fedward_protocol.reasons import RefusedError
 
 FIELD = "automaticLabels"
 MESSAGE = "cases have labels that software has made, so their scores only show agreement with that software"
@@ -26,14 +24,6 @@ def listed_in(document: Mapping[str, Any]) -> set[str]:
     if not isinstance(names, list):
         raise invalid(f'must give "{FIELD}" as a list of cases')
     return set(map(str, names))
-
-
-def automatic_cases(root: Path) -> set[str]:
-    """Return the names of the cases that software has labelled; none without a readable dataset.json."""
-    try:
-        return listed_in(read_description(root / DESCRIPTION).document)
-    except (OSError, RefusedError):  # reported when the dataset is opened
-        return set()
 
 
 def automatic_label_notices(folder: Folder, description: Description) -> tuple[Notice, ...]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import re
 from collections import defaultdict
 from collections.abc import Sequence
@@ -31,23 +30,6 @@ _REMEDY = (
     "See docs/how-to/data.md#patients."
 )
 _SHARED_FOLDER = f"cases that share a folder may belong to the same patient{_ACROSS_SPLITS}"
-
-_log = logging.getLogger(__name__)
-
-
-def patients_of(names: Sequence[str], pattern: str | None) -> list[str]:
-    """Return the patient for each case name in `names`.
-
-    The patient is the first group of the regular expression `pattern`, or else the name without its BraTS or BIDS
-    session.
-
-    Raises:
-        RefusedError: MALFORMED if the pattern is no regular expression.
-    """
-    cases = [Case(name, {}, None) for name in names]
-    for notice in patient_notices(cases, pattern):
-        _log.warning("%s (%d). %s", notice.message, notice.count, notice.remedy_without_setting)
-    return group_cases(cases, pattern)
 
 
 def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
@@ -98,13 +80,6 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
     if (pattern or listed) and not description.patient_level and not any(found[: len(folder.cases)]):
         raise invalid('has "patients" or a "patientPattern" that fit no case', "use the names of cases, without folder")
     return found
-
-
-def with_patients(folder: Folder, description: Description) -> Folder:
-    """Return the dataset with each case's patient set as dataset.json declares it, by a mapping or a pattern."""
-    found = zip(folder.cases + folder.test_cases, declared_patients(folder, description), strict=True)
-    cases = tuple(replace(case, patient=patient or case.patient) for case, patient in found)
-    return replace(folder, cases=cases[: len(folder.cases)], test_cases=cases[len(folder.cases) :])
 
 
 def with_distinct_patients(folder: Folder, source: str) -> Folder:

@@ -9,40 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, SPLITS, TRAINING, Case, Folder
-from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, TEST_KEYS, VALIDATION_KEYS, Description, invalid
-from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
-from fedward_imaging.datasets.splits.declared import with_declared_split
-from fedward_imaging.datasets.splits.lists.search import find_sources
+from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, Case, Folder
+from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Description, invalid
+from fedward_imaging.datasets.names import CaseNames, plain_channel, stem_of
 from fedward_imaging.io.formats import ending_of
-from fedward_protocol.reasons import RefusedError
-
-
-def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
-    """Set the splits that a folder's split.json gives, if it has one."""
-    if not os.path.lexists(folder / SPLIT):
-        return cases
-    return _follow(Folder(PAIRS_FORMAT, tuple(cases), (), {}), Description(folder), [folder / SPLIT]).cases
-
-
-def with_sides(folder: Folder, description: Description) -> Folder:
-    """Give each case the split that the dataset's files declare for it."""
-    return _follow(folder, description, walk(folder.root or description.folder)[0])
-
-
-def _follow(folder: Folder, description: Description, files: Sequence[Path]) -> Folder:
-    folder = with_declared_split(folder, description, files, [case.side for case in folder.cases])
-    if folder.split_fault:
-        raise RefusedError(*folder.split_fault)
-    return folder
-
-
-def listed_splits(folder: Folder, description: Description) -> dict[str, set[str]]:
-    """Return the names of the cases that dataset.json lists, by their split."""
-    sources = find_sources(folder, description, [], [description.folder / DESCRIPTION])
-    found = {split: {at for each in sources for at in each.cases_in(split)} for split in SPLITS}
-    return {split: {normal_name(folder.cases[at].name) for at in own} for split, own in found.items() if own}
 
 
 def with_test_scans(folder: Folder, description: Description) -> Folder:

@@ -455,13 +455,6 @@ class _CaseColumns:
             raise competing(cause, [setting("scanColumn", self.table.columns[column]) for column in candidates])
 
 
-def with_rows(
-    table: Table, layout: Layout, index: RowIndex, description: Description, split: str | None = None
-) -> list[Case]:
-    """Return the cases of `join_rows`, without the selection. Kept for programs of 0.10."""
-    return join_rows(table, layout, index, description, split)[0]
-
-
 def join_rows(
     table: Table, layout: Layout, index: RowIndex, description: Description, split: str | None = None
 ) -> tuple[list[Case], RowSelection]:

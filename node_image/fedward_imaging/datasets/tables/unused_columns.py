@@ -31,7 +31,6 @@ _OF_ONE_CLASS = 0.9
 _CHANCE = 1e-3
 """The significance level for the finding that rows with the same value in a column also have the same class."""
 _CODE = re.compile(r"[^\W\d_]+[\W_]?\d{2,}[\w.-]*")
-_CLEAR_MAJORITY = 0.9
 _MANY_BLANKS = 0.1
 
 

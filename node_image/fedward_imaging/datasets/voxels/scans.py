@@ -251,24 +251,6 @@ def _has_label_for_background(labels: NDArray[np.uint16], legend: Labels) -> boo
     return bool(2 * np.count_nonzero(labels == value) > labels.size)
 
 
-def read_labels(case: Case) -> tuple[NDArray[np.uint16], ImageFile]:
-    """Read a case's single label-map file, and return its values on RAS axes and the file. `read_scan` takes both.
-
-    Separate mask files and named segments are not matched to labels here; `read_case` does that.
-    """
-    file = read_label_map(replace(case, masks={}), {}).file
-    return file.grid.to_ras(file.values[..., 0]).astype(np.uint16), file
-
-
-def read_scan(case: Case, channels: Sequence[str], labels: NDArray[np.uint16], label_file: ImageFile) -> Scan:
-    """Read a case's images, check that they lie on the grid of its label map, and return both as one scan.
-
-    `labels` and `label_file` are the results of `read_labels`.
-    """
-    file = replace(label_file, values=label_file.grid.from_ras(labels)[..., None])
-    return with_images(LabelMap(file, {}, frozenset()), case, channels)
-
-
 def _read_channels(
     case: Case, channels: Sequence[str], findings: set[NoticeCode]
 ) -> tuple[NDArray[np.float32], ImageFile, list[Grid]]:

@@ -101,47 +101,6 @@ class Ledger:
         with self._transaction() as connection:
             create_or_migrate(connection, path)
 
-    def charge(self, dataset: str, release: str, cost: Cost | None, budget: Budget | None) -> float | None:
-        """Record the privacy cost of an update before it leaves the site. The record is on disk when this returns.
-
-        Args:
-            dataset: the dataset's name in the site's policy.
-            release: identifies the update. Recording the same one again adds nothing.
-            cost: None if no filter gives a guarantee.
-            budget: the dataset's budget, if it has one.
-
-        Returns:
-            The ε of all the dataset's updates together; None if one of them had no guarantee.
-
-        Raises:
-            RefusedError: BUDGET_SPENT, and nothing is written; FILTER_FAILED or STORAGE_FULL.
-        """
-        with self._transaction() as connection:
-            return _charge(connection, _Group(dataset), release, cost, budget)
-
-    def charge_reported(
-        self, dataset: str, update: tuple[str, int, str], epsilon: float, delta: float, budget: PatientBudget | None
-    ) -> float:
-        """Record a job's (ε, δ) so far for one patient, as the trainer reports it, before an update leaves the site.
-
-        A trainer that has lost its state repeats a round with other noise. The loss of such a second update is added.
-
-        Args:
-            dataset: the dataset's name in the site's policy. The ε of the gateway's filters is counted separately.
-            update: the job's uid, the round and the digest; the same update is charged once.
-            epsilon: the job's ε up to this round; 0 if the trainer reports none.
-            delta: the job's δ up to this round; 0 if the trainer reports none.
-            budget: the dataset's budget, if it has one.
-
-        Returns:
-            A patient's ε over all jobs on the dataset.
-
-        Raises:
-            RefusedError: the dataset's privacy budget would be exceeded, or the ledger cannot be written.
-        """
-        with self._transaction() as connection:
-            return _charge_reported(connection, _Group(dataset), update, epsilon, delta, budget)
-
     def reserve(self, token: JobToken, planned: JobLoss, round_cost: float | None = None) -> None:
         """Set aside what a job plans to spend of the patients' budget, until the job ends or its token expires.
 
@@ -198,8 +157,11 @@ class Ledger:
     ) -> tuple[float | None, float]:
         """Record an update's privacy loss before it leaves the site, and check it against the dataset's two budgets.
 
-        One budget limits the ε from the gateway's filters (see `charge`), and the other the ε for one patient that
-        trainers report (see `charge_reported`). If one budget refuses the update, neither is spent.
+        One budget limits the ε from the gateway's filters, and the other the ε for one patient that trainers report.
+        If one budget refuses the update, neither is spent. The record is on disk when this returns.
+
+        The same update is charged once. A trainer that has lost its state repeats a round with other noise, and the
+        loss of such a second update is added.
 
         Args:
             token: names job, dataset and budgets.

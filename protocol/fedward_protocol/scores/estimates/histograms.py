@@ -7,14 +7,14 @@ their squares, but no edges, because an edge would be one patient's score.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
-from numpy.typing import ArrayLike, NDArray
+from numpy.typing import NDArray
 
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.scores.estimates.predictions import Floats, Predictions, by_class, share_below
+from fedward_protocol.scores.estimates.predictions import Floats, Predictions, share_below
 
 MOST_CELLS = 16384
 """The most cells of all classes of one evaluation together."""
@@ -137,26 +137,6 @@ class Histogram:
         were_missed = sum(each.cases for each in self.mistakes) <= self.positive.cases - self.positive.correct
         if not (are_distinct and have_counts and were_missed):
             raise ValueError("a histogram has impossible counts of mistakes")
-
-
-def histograms(
-    scores: ArrayLike,
-    labels: ArrayLike,
-    patients: Iterable[Hashable] | None = None,
-    classes: Sequence[str] | None = None,
-) -> dict[str, Histogram]:
-    """Return a histogram for each class; of two exclusive classes only for the second.
-
-    Args:
-        scores: probabilities, (cases,) or (cases, classes).
-        labels: class numbers (cases,), or 0 and 1 (cases, classes) if a case can have several. NaN means unknown.
-        patients: each case's patient. Without them, each case is a patient.
-        classes: the names of the classes; by default their numbers.
-
-    Raises:
-        ValueError: the arguments do not fit together, or the scores are no probabilities.
-    """
-    return histograms_of(by_class(scores, labels, patients, classes))
 
 
 def histograms_of(found: Mapping[str, Predictions]) -> dict[str, Histogram]:

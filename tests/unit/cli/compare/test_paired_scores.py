@@ -64,8 +64,9 @@ def of_cases(drawn=None, **values):
 
 def segmented(regions, truth, predicted, patients):
     """Score masks (cases, regions, X, Y, Z) with the built-in task's functions."""
+    from tests.unit.imaging.segmentation.mask_scores import score
+
     from fedward_imaging.segmentation.excess import Excess
-    from fedward_imaging.segmentation.scores import score
 
     rows = []
     for masks in zip(truth, predicted, strict=True):

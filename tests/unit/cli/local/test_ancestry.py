@@ -16,7 +16,7 @@ from fedward_cli.folders.trained_model import lineage_of
 from fedward_cli.local.ancestry import adopt_cohorts, earlier_cases
 from fedward_cli.local.cohorts import ensure_key
 from fedward_cli.local.erasure import erase_departed
-from fedward_cli.study.patients import in_run
+from fedward_cli.study.patients import search_run
 from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
@@ -89,7 +89,8 @@ async def test_the_record_of_use_outlives_the_earlier_folder_and_its_fingerprint
     erase_departed(second)
     shutil.rmtree(first.out)
 
-    assert "north: default/second continues a model that they trained" in in_run("patient7", second.out)
+    lines = search_run("patient7", second.out).text(is_erased=False)
+    assert "north: default/second continues a model that they trained" in lines
     assert not any(SCAN in path.read_text() for path in second.out.rglob("*.json"))
 
 

@@ -1,7 +1,7 @@
 """Which runs take more rounds."""
 
 import asyncio
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
 from tests.unit.cli import runs
@@ -14,7 +14,7 @@ from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import continue_run, longer_plan
 from fedward_cli.local.numbering import clear_false_start, run_folder
-from fedward_cli.local.outdated import reading_data, record_data
+from fedward_cli.local.outdated import reading_data
 from fedward_cli.local.request import Request
 from fedward_cli.observation.observe import History
 from fedward_cli.observation.outcome import Ending, result_of
@@ -116,7 +116,8 @@ def test_changed_data_begin_a_new_run_unless_their_test_is_missing(
     (tmp_path / "north/opt-out.txt").touch()
     job = Request(None, ["north=north"], test_fraction=0.2).job_to_run(None)
     folder = begun(tmp_path / "runs/segmentation", configure_job(job, print))
-    record_data(runs.result(finished_at=datetime.now(UTC) + timedelta(days=1)), folder, job.data_folders())
+    with reading_data(folder, folder.read_plan(), job.data_folders()):
+        pass
     problems = [Problem(reason="NotEvaluated", detail=TEST_MISSING)] if lacks_test else []
     write_record(folder.out / RESULT, runs.result(problems=problems))
 

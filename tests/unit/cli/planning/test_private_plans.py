@@ -19,7 +19,8 @@ from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.observation.observe import History
 from fedward_cli.observation.outcome import Ending, result_of
 from fedward_cli.records import RESULT, Problem, write_record
-from fedward_imaging.datasets.splits.patients import patients_of
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_imaging.survey import survey
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_protocol.datasets.inspection import Report
@@ -165,4 +166,4 @@ def test_a_table_with_one_scan_for_each_patient_declares_them_and_keeps_the_spli
 @pytest.mark.parametrize("name", ["sub-{}_ses-{}", "BraTS-GLI-0000{}-00{}", "scan{}_jpg.rf.0123456789abcde{}"])
 def test_a_jobs_pattern_never_divides_what_the_names_have_grouped(name, pattern):
     names = [name.format(patient, visit) for patient in range(4) for visit in range(3)]
-    assert len(set(patients_of(names, pattern))) == 4
+    assert len(set(group_cases([Case(name, {}, None) for name in names], pattern))) == 4

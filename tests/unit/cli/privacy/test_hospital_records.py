@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 from hack import forks
+from tests.unit.node.gateway.budgets.charges import charge, charge_reported
 from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, resource, site_job
 
 from fedward_cli.cluster.trainer_states import after_decline
@@ -63,7 +64,7 @@ def test_a_review_has_the_hospitals_patients_and_its_remaining_budget(pod, comma
     inspected = {"name": "brats", "basis": "0" * 32, "complete": 118, "patients": 96}
     rules = resource("north", policy(privacy={"budget": {"epsilon": 8}})) | {"status": {"datasets": [inspected]}}
     answer(pod, "sitepolicies.fedward.io", rules)
-    Ledger(pod / "state/ledger.db").charge("brats", "earlier", Cost(pure=3.0), None)
+    charge(Ledger(pod / "state/ledger.db"), "brats", "earlier", Cost(pure=3.0), None)
     shown = " ".join(command("review", "brain", "-n", "fedward").out.split())
     assert "118 usable cases of 96 patients" in shown
     assert "5 of your budget of 8 is left" in shown
@@ -91,7 +92,7 @@ def test_empty_records_count_only_if_the_gateway_is_ready(pod, command, is_ready
 
 
 def test_a_review_shows_no_fresh_budget_for_a_dataset_that_may_be_a_renamed_one(pod, command):
-    Ledger(pod / "state/ledger.db").charge("old", "earlier", Cost(pure=3.0), None)
+    charge(Ledger(pod / "state/ledger.db"), "old", "earlier", Cost(pure=3.0), None)
     policies = Policies(pod / "state")
     for name in ("old", "brats"):
         policies.record({"policies": [{"spec": {"datasets": [{"name": name}]}}]}, lambda *_: None)
@@ -110,9 +111,9 @@ def test_a_review_counts_what_a_dataset_of_the_same_patients_has_spent(pod, comm
     budgets = {"budget": {"epsilon": 8}, "patientBudget": {"epsilon": 4}}
     answer(pod, "sitepolicies.fedward.io", resource("north", policy(datasets=datasets, privacy=budgets)))
     ledger = Ledger(pod / "state/ledger.db")
-    ledger.charge("brats", "earlier", Cost(pure=3.0), None)
-    ledger.charge("all", "other", Cost(pure=4.0), None)
-    ledger.charge_reported("all", ("other", 1, "a"), 0, 0, None)
+    charge(ledger, "brats", "earlier", Cost(pure=3.0), None)
+    charge(ledger, "all", "other", Cost(pure=4.0), None)
+    charge_reported(ledger, "all", ("other", 1, "a"), 0, 0, None)
     shown = " ".join(command("review", "brain", "-n", "fedward").out.split())
     assert "1 of your budget of 8 is left; 0 of your patients' budget of 4 is left; jobs on all spend" in shown
 

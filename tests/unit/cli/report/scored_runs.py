@@ -3,22 +3,24 @@
 import csv
 
 import numpy as np
+from bench.scoring import histograms
 from scipy.special import expit
 from tests.unit.cli import runs
 from tests.unit.cli.report.pages import Page
+from tests.unit.cli.report.summaries import achievements
 from tests.unit.protocol.job_tokens import job_token
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.records import read_result
-from fedward_cli.terminal.summary import achievements, problems
+from fedward_cli.terminal.summary import problems
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import noisy_summary
 from fedward_node.noise import Random
 from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.plan import Plan
-from fedward_protocol.scores.estimates.histograms import histograms, protect
+from fedward_protocol.scores.estimates.histograms import protect
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb

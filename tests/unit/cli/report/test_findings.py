@@ -1,17 +1,18 @@
 """A run has one list of findings, which terminal, report, model card and result.json all show."""
 
 import shutil
-from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.unit.cli import runs
 from tests.unit.cli.report.shown_findings import MIRRORED, POOR, shown
+from tests.unit.cli.report.summaries import achievements
+from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli import api
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.findings import DataFinding, in_full
 from fedward_cli.local.insight import wrong_labels_learnt
-from fedward_cli.local.outdated import mark_if_outdated, record_data
+from fedward_cli.local.outdated import mark_if_outdated, reading_data
 from fedward_cli.records import (
     WARNINGS,
     DataWarning,
@@ -28,7 +29,7 @@ from fedward_cli.records import (
 from fedward_cli.records.rounds import UpdateMeasure
 from fedward_cli.report.comparison import RunComparison
 from fedward_cli.terminal.notebook import as_html
-from fedward_cli.terminal.summary import achievements, problems
+from fedward_cli.terminal.summary import problems
 from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.overall import direction_warning
 
@@ -218,7 +219,8 @@ def test_a_result_is_outdated_by_other_data_but_not_by_a_restored_copy(tmp_path,
     folder, root = Folder(tmp_path / "out"), tmp_path / "north"
     root.mkdir()
     (root / "a").write_text("mask")
-    record_data(runs.result(finished_at=datetime.now(UTC) + timedelta(days=1)), folder, {"north": root})
+    with reading_data(folder, a_plan(), {"north": root}):
+        pass
     shutil.rmtree(root)
     root.mkdir()
     for name, content in files.items():

@@ -10,6 +10,7 @@ import pytest
 from PIL import Image
 from tests.unit.cli import runs, tracked
 from tests.unit.cli.report.pages import Page, add_example
+from tests.unit.cli.report.summaries import achievements
 
 from fedward_cli import api
 from fedward_cli.records import (
@@ -25,9 +26,9 @@ from fedward_cli.records import (
     write_record,
 )
 from fedward_cli.report import write_report
-from fedward_cli.report.data import columns, compare, curves, mean_curve
+from fedward_cli.report.data import compare, curves, mean_curve
 from fedward_cli.report.missing_channels import missing_channels
-from fedward_cli.terminal.summary import achievements, problems
+from fedward_cli.terminal.summary import problems
 
 HOSTILE = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>{{ 7*7 }}"
 
@@ -187,15 +188,6 @@ def test_the_report_says_how_the_baselines_were_selected(tmp_path, selected, exp
     out = runs.write(tmp_path, runs.result())
     write_record(out / BASELINES, Baselines(local={"north": run}, central=run))
     assert expected in Page(out).text
-
-
-def test_the_worst_hospital_depends_on_the_direction_of_the_metric():
-    worst = {column.name: column.worst_site for column in columns(runs.result())}
-    assert (worst["dice"], worst["hd95"]) == ("west", "west")
-    sites = [SiteResult(name=name, metrics={"error": Mean(sum=total, count=1)}) for name, total in (("a", 2), ("b", 1))]
-    for direction, expected in (("minimize", "a"), ("maximize", "b")):
-        (column,) = columns(runs.result(sites=sites, metric="error", direction=direction))
-        assert column.worst_site == expected
 
 
 def test_each_of_117_labels_has_its_score_or_a_reason(tmp_path):

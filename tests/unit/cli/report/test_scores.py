@@ -9,6 +9,8 @@ from sklearn.metrics import recall_score, roc_auc_score
 from tests.unit.cli import runs
 from tests.unit.cli.report.pages import Page
 from tests.unit.cli.report.scored_runs import classified, ended, per_case, predictions, read_csv, texts
+from tests.unit.cli.report.summaries import achievements
+from tests.unit.imaging.segmentation.mask_scores import score
 from typer.testing import CliRunner
 
 from fedward_cli.errors import InputError
@@ -17,16 +19,14 @@ from fedward_cli.main import app
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report import write_report
-from fedward_cli.report.comparison import RunComparison, compare_runs
+from fedward_cli.report.comparison import RunComparison
 from fedward_cli.report.data import overall_curve
 from fedward_cli.report.findings import write_result
 from fedward_cli.report.overview import STEPS_ALONE, by_hospital, comparison_note
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
-from fedward_cli.terminal.summary import achievements
 from fedward_cli.tracking.points import delivered_points, points_of
-from fedward_imaging.segmentation.scores import score
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums, mean_contributions
@@ -409,7 +409,7 @@ def test_runs_are_compared(tmp_path):
     assert len({row["run"] for row in read_csv(tmp_path / "comparison.csv")}) == 3
     for other, message in ((first, "given twice"), (tmp_path, "has no result.json")):
         with pytest.raises(InputError, match=message):
-            compare_runs([first, other])
+            RunComparison([first, other])
 
 
 def test_an_interval_stays_within_the_possible_values_of_its_metric(tmp_path):

@@ -5,6 +5,7 @@ import re
 import numpy as np
 import pytest
 from tests.unit.cli import runs
+from tests.unit.cli.report.summaries import achievements
 from tests.unit.node.factories import make_plan
 
 from fedward_cli.folders.run import Folder
@@ -12,7 +13,7 @@ from fedward_cli.local.plan import shown_plan
 from fedward_cli.records import MODEL_CARD, RESULT, Mean, Score, write_record
 from fedward_cli.records.result import Segmentation
 from fedward_cli.report.page import write_report
-from fedward_cli.terminal.summary import achievements, problems
+from fedward_cli.terminal.summary import problems
 from fedward_imaging.segmentation.excess import Excess
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan import Model, Network, Training

@@ -5,6 +5,7 @@ import tracemalloc
 
 import numpy as np
 import pytest
+from bench.reading import load_examples
 from tests.unit.imaging.classification.factories import classifier_plan
 from tests.unit.imaging.classification.lesion_sites import lesion_at, odd_cases, write_site
 
@@ -12,7 +13,6 @@ from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.heat_maps import heat_map
 from fedward_imaging.classification.lesion_crop import crop_around
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
-from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.members import checked_candidate

@@ -55,6 +55,8 @@ def test_a_restart_computes_only_the_features_of_changed_pictures(job):
     (job.folders[0] / "opt-out.txt").unlink()
     assert start(4) == {"case4"}
     assert len(start(5, b"another plan")) == 10
+    (job.state / "features.db").write_bytes(b"damaged" * 100)
+    assert len(start(6, b"another plan")) == 10
 
 
 def test_features_take_no_more_disk_than_the_cache_may(job, monkeypatch):

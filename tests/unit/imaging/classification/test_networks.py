@@ -105,32 +105,6 @@ def test_a_volume_gives_evenly_spaced_slices_of_its_part_that_shows_anything():
         pictures_of(volume, classifier_plan())
 
 
-def test_features_survive_a_restart_but_not_their_patient_or_a_damaged_file(tmp_path):
-    import torch
-
-    from fedward_imaging.classification.feature_store import FeatureStore
-
-    computed = []
-
-    def start(*values):
-        def compute(pictures):
-            computed.append(int(pictures[0]))
-            return pictures.numpy() * 2
-
-        store = FeatureStore(tmp_path / "features.db", b"plan")
-        found = [store.features(torch.full((3,), float(value)), compute)[0] for value in values]
-        store.drop_unused()
-        assert found == [2 * value for value in values]
-
-    start(1, 2)
-    start(2, 3)
-    start(1, 2)
-    assert computed == [1, 2, 3, 1]
-    (tmp_path / "features.db").write_bytes(b"damaged" * 100)
-    start(2)
-    assert computed[4:] == [2]
-
-
 def test_both_kinds_of_training_have_the_same_loss():
     import torch
 

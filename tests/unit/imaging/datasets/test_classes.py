@@ -6,9 +6,9 @@ import os
 from pathlib import Path
 
 import pytest
+from bench.reading import load_examples
 from tests.unit.imaging.datasets.classified_sites import pictures, table, volumes
 
-from fedward_imaging.datasets.classified_cases import load_examples
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.cohort import Changes, Cohort

@@ -1,9 +1,9 @@
 """A classifier's numbers of cases do not depend on any patient's class."""
 
 import pytest
+from bench.reading import load_checked_examples
 from tests.unit.imaging.datasets.classified_sites import site
 
-from fedward_imaging.datasets.classified_cases import load_checked_examples
 from fedward_imaging.datasets.voxels.checks import check
 from fedward_protocol.plan import Data
 

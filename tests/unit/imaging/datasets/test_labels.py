@@ -24,7 +24,7 @@ from tests.unit.imaging.datasets.sites import (
 
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.regions import undrawn_regions
-from fedward_imaging.datasets.voxels.scans import read_case, read_labels, read_scan
+from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -156,8 +156,8 @@ def test_labels_that_match_the_qform_are_used_with_a_warning(tmp_path):
     image.set_qform(AFFINE, "scanner")
     nibabel.save(image, nnunet(tmp_path) / "imagesTr/case0_0000.nii.gz")
     save(tmp_path / "labelsTr/case0.nii.gz", noise("a") % 2)
-    case = find_cases(tmp_path).cases[0]
-    scan = read_scan(case, ["ct"], *read_labels(case))
+    folder = find_cases(tmp_path)
+    scan = read_case(folder, folder.cases[0], ["ct"])
     assert np.array_equal(scan.image[0] % 2, scan.labels)
     assert warnings_of(tmp_path) == {"QformUsed": 1}
 

@@ -158,8 +158,7 @@ def test_running_out_of_gpu_memory_has_its_own_reason_and_remedy(kind, text):
 def test_inference_tries_again_in_main_memory_only_if_the_gpu_is_full(kind, text):
     import torch
     from tests.unit.imaging.segmentation.factories import a_plan
-
-    from fedward_imaging.segmentation.inference import predict
+    from tests.unit.imaging.segmentation.predicted_masks import predict
 
     plan = a_plan(patch=[8, 8, 8])
     torch.manual_seed(0)

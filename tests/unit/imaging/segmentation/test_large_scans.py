@@ -7,10 +7,10 @@ import pytest
 from scipy import ndimage
 from scipy.spatial.transform import Rotation
 from tests.unit.imaging.segmentation.factories import a_plan, write_dataset
+from tests.unit.imaging.segmentation.mask_scores import hd95, surface_dice
 
 from fedward_autoconfig.footprint import MOST_VOXELS_AT_ONCE
 from fedward_imaging.components import components
-from fedward_imaging.segmentation.scores import hd95, surface_dice
 
 SHAPE = (130, 120, 70)
 STRAIGHT = np.array([[0.7, 0, 0, 5], [0, 0.9, 0, -7], [0, 0, 2, 3], [0, 0, 0, 1]])

@@ -31,8 +31,7 @@ def plan_with(label="liver", **training):
 )
 def test_a_network_that_shifts_a_dot_also_shifts_it_back_along_the_mirrored_axes(settings, second):
     import torch
-
-    from fedward_imaging.segmentation.inference import predict
+    from tests.unit.imaging.segmentation.predicted_masks import predict
 
     network = torch.nn.Conv3d(1, 1, 3, padding=1).requires_grad_(requires_grad=False)
     network.weight.zero_()[0, 0, 0, 0, 0] = 4

@@ -1,8 +1,9 @@
 import numpy as np
 import pytest
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network, two_organs, write_dataset
+from tests.unit.imaging.segmentation.mask_scores import hd95, score
 
-from fedward_imaging.segmentation.scores import dice, hd95, score, score_regions
+from fedward_imaging.segmentation.scores import dice, score_regions
 
 ORGAN = two_organs() == 1
 NOTHING = np.zeros_like(ORGAN)
@@ -35,8 +36,9 @@ def test_every_label_has_its_scores_where_the_job_allows_so_many(most, count):
 
 @pytest.mark.torch
 def test_a_lesion_that_resampling_removes_still_counts_as_missed(tmp_path):
+    from bench.scoring import score_case
+
     from fedward_imaging.segmentation.cases import load_cases
-    from fedward_imaging.segmentation.validation import score_case
 
     labels = np.zeros((16, 16, 16), np.uint8)
     labels[7, 7, 7] = 1

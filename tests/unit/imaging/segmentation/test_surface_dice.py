@@ -5,8 +5,9 @@ import pytest
 import torch
 from monai.metrics import compute_surface_dice
 from scipy.ndimage import gaussian_filter
+from tests.unit.imaging.segmentation.mask_scores import surface_dice
 
-from fedward_imaging.segmentation.scores import score_regions, surface_dice
+from fedward_imaging.segmentation.scores import score_regions
 from fedward_protocol.plan import needed_metrics
 from fedward_protocol.scores.region_metrics import metric_names
 from fedward_protocol.scores.shown_metrics import most_important

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 import torch
+from bench.scoring import score_case
 from tests.unit.imaging.segmentation.crops import Crops
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network
 from tests.unit.imaging.survey.sites import describe, site
@@ -13,7 +14,6 @@ from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, load_cases, orig
 from fedward_imaging.segmentation.inference import Segmentation
 from fedward_imaging.segmentation.label_check.comparison import compare
 from fedward_imaging.segmentation.losses import compute_loss
-from fedward_imaging.segmentation.validation import score_case
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

@@ -14,16 +14,17 @@ from hack.kube.waiting import PATIENCE_S
 from tests.unit.node.factories import FEDERATION, SITE
 
 from fedward_imaging.training.case_files import FOLDER
-from fedward_node.trainer.agent import Assignment, encode_difference, take_part
+from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.program import Cases, Progress, Result
 from fedward_node.trainer.session import SILENCE_S, GatewayClient
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, Enrolment
+from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.job_token import PatientBudget
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import DifferentialPrivacy, NormClip, Training
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import read_tensors, write_tensors
+from fedward_protocol.tensors import TensorFile, read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -62,8 +63,10 @@ class AddOne:
         weights = {name: values + np.float32(task.round) for name, values in read_tensors(task.model).items()}
         trained, wanted = task.output.with_name("weights"), task.update_format
         write_tensors(trained, weights)
-        output = encode_difference(trained, trained, task.model, wanted.encoding, packs=wanted.packs)
-        task.output.write_bytes(trained.read_bytes())  # without syncing it, as a real program does
+        before = TensorFile(task.model)
+        difference = Difference(TensorFile(trained), before)
+        with task.output.open("wb") as file:  # without syncing it, as a real program does
+            output = write_update(file, difference, before.layout, wanted.encoding, packs=wanted.packs)
         return Result(20, metrics, steps=40, loss=0.25, output=output)
 
     async def close(self, *, finished):

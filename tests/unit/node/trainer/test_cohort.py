@@ -14,7 +14,7 @@ from tests.unit.node.factories import FEDERATION, SITE, make_plan, refusal_of
 from tests.unit.node.scoring import new_job, released, segmented, trainers_evaluation
 
 from fedward.job_file import Job
-from fedward.splits import divide
+from fedward.splits import by_part, place
 from fedward_imaging.survey import survey
 from fedward_node.gateway.records import counts_of
 from fedward_node.gateway.storage.cohort_store import CohortStore
@@ -185,7 +185,7 @@ def test_an_opt_out_counts_whatever_a_program_calls_its_patients(tmp_path, layou
     (tmp_path / "opt-out.txt").write_text(line)
     cases = [{"image": tmp_path / layout.format(number), "number": number} for number in range(12)]
     job = Job(make_plan().model_dump(mode="json", by_alias=True), SITE, (tmp_path,), tmp_path)
-    split = divide(cases, [f"subject {number}" for number in range(12)], job)
+    split = by_part(cases, place(cases, [f"subject {number}" for number in range(12)], job).parts)
     assert {case["number"] for case in split.training + split.validation + split.test} == set(range(12)) - left_out
 
 

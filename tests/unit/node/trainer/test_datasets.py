@@ -17,12 +17,12 @@ from hypothesis import strategies as st
 from tests.loading import load
 from tests.unit.node.trainer import brats_folders as folders
 
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.cases import Case, Checked, Folder
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.regions import region_codes
-from fedward_imaging.datasets.splits.patients import patients_of
-from fedward_imaging.datasets.splits.split import divide
+from fedward_imaging.datasets.splits.patients import group_cases, patient_notices
+from fedward_imaging.datasets.splits.split import split_cases
 from fedward_node.trainer.main import EXIT_REFUSED, main
 from fedward_protocol.datasets.inspection import LONGEST_REPORT, Inspection, Obstacle, Problem
 from fedward_protocol.plan import Data
@@ -305,7 +305,7 @@ def test_the_split_depends_only_on_patients_names_and_the_seed(numbers, fraction
 
     def held_out(numbers):
         cases = [Case(f"BraTS-GLI-{number:05}-{visit:03}", {}, None) for number in numbers for visit in (0, 1)]
-        sides = divide(Path("nowhere"), cases, data, seed)
+        sides = split_cases(Folder("brats", tuple(cases), (), {}), [Checked(case) for case in cases], data, seed)
         assert sides[::2] == sides[1::2], "both visits of a patient are on one side"
         return {case.name[:-4] for case, side in zip(cases, sides, strict=True) if side == "validation"}
 
@@ -334,9 +334,10 @@ NUMBERED = [f"P_{number}" for number in range(10)]
         (["P01_a", "other"], r"^(P\d+)", ["P01", "other"], True),
     ],
 )
-def test_the_patient_is_read_from_the_name_with_a_warning_if_unsure(cases, pattern, patients, warns, caplog):
-    assert patients_of(cases, pattern) == patients
-    assert bool(caplog.records) == warns
+def test_the_patient_is_read_from_the_name_with_a_warning_if_unsure(cases, pattern, patients, warns):
+    named = [Case(name, {}, None) for name in cases]
+    assert group_cases(named, pattern) == patients
+    assert bool(patient_notices(named, pattern)) == warns
 
 
 def test_the_hospitals_own_split_is_used_with_any_unicode_normalisation(tmp_path):

@@ -10,7 +10,7 @@ from tests.unit.imaging.datasets.sites import nnunet
 from tests.unit.node.factories import SITE, make_plan
 
 from fedward.job_file import Job
-from fedward.splits import parts_of
+from fedward.splits import place
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
@@ -83,7 +83,7 @@ def test_a_task_and_a_program_add_the_same_patients_to_the_drawn_test(tmp_path):
         ("training", "test"): 2,
         ("test", "test"): 3,
     }
-    assert parts_of(NAMES, NAMES, job) == fitted
+    assert place(NAMES, NAMES, job).parts == fitted
 
 
 def test_a_declared_split_keeps_its_patients(tmp_path):

@@ -3,10 +3,11 @@ import math
 
 import numpy as np
 import pytest
+from tests.unit.imaging.segmentation.mask_scores import hd95, score
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
-from fedward_imaging.segmentation.scores import MISSED_MM, dice, hd95, score
+from fedward_imaging.segmentation.scores import MISSED_MM, dice
 from fedward_node.trainer.main import main
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors

@@ -11,7 +11,7 @@ from tests.unit.imaging.datasets import classified_sites
 
 import fedward
 from fedward.job_file import Job
-from fedward.splits import by_part, divide
+from fedward.splits import by_part, place
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_imaging.survey import survey
@@ -71,7 +71,8 @@ def run_site(folder, plan, name, patients, min_cases, malignant=0, split=None):
         min_cases=min_cases,
     )
     job = Job(plan.model_dump(mode="json", by_alias=True), name, (), folder, min_cases=min_cases)
-    split = split or divide(list(range(patients)), [f"{name}{number}" for number in range(patients)], job)
+    cases = list(range(patients))
+    split = split or by_part(cases, place(cases, [f"{name}{number}" for number in cases], job).parts)
     try:
         check_training_size(token, len(split.training), Cohorts(folder, audit=None))
     except RefusedError:

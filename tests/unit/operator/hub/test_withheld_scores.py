@@ -17,7 +17,7 @@ from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.conditions import find
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.hub.statistics import shared_data
-from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, withheld_scores
+from fedward_operator.hub.withheld_scores import Outlook, shared_sizes
 from fedward_operator.site.sharing import published
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.datasets.statistics import LabelStatistics
@@ -36,7 +36,7 @@ def warned(plan, site, min_cases=10):
         if answer.is_negative:
             losses.append(f"{split} scores")
         losses += [f"{split} scores of {region}" for region in answer.rare_regions]
-    assert len(withheld_scores(plan, {name: site}, {name: min_cases})) == len(losses)
+    assert len(Outlook(plan, shared_sizes({name: site}, {name: min_cases})).warnings()) == len(losses)
     return losses
 
 

@@ -18,7 +18,6 @@ from fedward_operator.site.admission import (
     closes_in,
     is_approval_outdated,
     next_opening,
-    select,
 )
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Data, DifferentialPrivacy, Evaluation, Model, Rounds, ScoreNoise, Script, Training
@@ -293,16 +292,6 @@ def test_the_verdict_changes_at_the_announced_time(windows, quarters):
     assert type(verdict(site_job(), rules, now=then)) is not type(found)
     assert type(verdict(site_job(), rules, now=then - timedelta(seconds=1))) is type(found)
     assert isinstance(found, Pending | Admitted)
-
-
-@given(st.integers(1, 5), st.lists(st.booleans(), max_size=8))
-def test_running_jobs_keep_running_and_others_follow_in_order(concurrency, running):
-    candidates = [(f"job-{number}", is_running) for number, is_running in enumerate(running)]
-    chosen = select(concurrency, candidates)
-    assert len(chosen) == min(concurrency, len(candidates))
-    order = [name for name, is_running in candidates if is_running]
-    order += [name for name, is_running in candidates if not is_running]
-    assert chosen == set(order[:concurrency])
 
 
 RESEARCH = {"key": "pool", "value": "research", "effect": "NoSchedule"}

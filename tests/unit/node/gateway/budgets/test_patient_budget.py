@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 from tests.unit.node.factories import DAY, SITE, refusal_of
+from tests.unit.node.gateway.budgets.charges import charge_reported
 from tests.unit.node.scoring import new_job
 
 from fedward_node.gateway.budgets.accounting import Cost
@@ -168,7 +169,7 @@ async def test_a_new_job_needs_declared_patients_only_under_a_budget(site):
 
 async def test_a_job_that_began_under_an_earlier_release_goes_on(site, ledger):
     plan = private_job(site, rounds=40, target_epsilon=8)
-    ledger.charge_reported("brats", (plan.job.uid, 1, "a"), 0.9, 1e-5, None)
+    charge_reported(ledger, "brats", (plan.job.uid, 1, "a"), 0.9, 1e-5, None)
     await start(site, traits=["PatientsUndeclared"])
     assert train(ledger, site, 2, FOR_ONE_JOB) < 3
 

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from scipy import stats
 from scipy.integrate import quad
 from tests.properties import SHARED_FIXTURES
+from tests.unit.node.gateway.budgets.charges import charge, charge_reported
 
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
@@ -73,30 +74,30 @@ def ledger(tmp_path):
 
 def test_a_release_is_charged_once_and_the_budget_is_never_exceeded(ledger, tmp_path):
     budget = Budget(epsilon=3.0, delta=1e-5)
-    assert [ledger.charge("brats", name, ONE, budget) for name in ("a", "a", "b", "c")] == [1.0, 1.0, 2.0, 3.0]
+    assert [charge(ledger, "brats", name, ONE, budget) for name in ("a", "a", "b", "c")] == [1.0, 1.0, 2.0, 3.0]
     with pytest.raises(RefusedError) as refused:
-        ledger.charge("brats", "d", ONE, budget)
+        charge(ledger, "brats", "d", ONE, budget)
     assert refused.value.reason is Reason.BUDGET_SPENT
-    assert ledger.charge("brats", "c", ONE, budget) == 3.0, "what was charged may be sent again"
-    assert ledger.charge("prostate", "d", ONE, budget) == 1.0, "each dataset has its own account"
+    assert charge(ledger, "brats", "c", ONE, budget) == 3.0, "what was charged may be sent again"
+    assert charge(ledger, "prostate", "d", ONE, budget) == 1.0, "each dataset has its own account"
     assert Ledger(tmp_path / "ledger.db").spent("brats") == 3.0
     assert ledger.datasets() == ["brats", "prostate"]
 
 
 def test_an_update_without_a_guarantee_is_refused_where_there_is_a_budget(ledger):
     with pytest.raises(RefusedError, match="no filter of this job gives a guarantee"):
-        ledger.charge("brats", "a", None, Budget(epsilon=1e9))
+        charge(ledger, "brats", "a", None, Budget(epsilon=1e9))
     assert ledger.spent("brats") == 0.0
-    assert ledger.charge("brats", "a", None, None) is None
+    assert charge(ledger, "brats", "a", None, None) is None
     with pytest.raises(RefusedError, match="before it had a budget"):
-        ledger.charge("brats", "b", ONE, Budget(epsilon=1e9))
+        charge(ledger, "brats", "b", ONE, Budget(epsilon=1e9))
 
 
 def test_what_trainers_report_adds_up_over_jobs_apart_from_the_filters_and_stops_at_the_budget(ledger, tmp_path):
     budget = PatientBudget(epsilon=5.0, delta=2e-5)
 
     def charge(job, round_number, epsilon, digest="a", delta=1e-5):
-        return ledger.charge_reported("brats", (job, round_number, digest), epsilon, delta, budget)
+        return charge_reported(ledger, "brats", (job, round_number, digest), epsilon, delta, budget)
 
     assert [charge("one", 1, 1.0), charge("one", 2, 1.5), charge("one", 2, 1.5)] == [1.0, 1.5, 1.5]
     ledger = Ledger(tmp_path / "ledger.db")
@@ -110,10 +111,10 @@ def test_what_trainers_report_adds_up_over_jobs_apart_from_the_filters_and_stops
 
 
 def test_a_budget_for_patients_comes_too_late_after_a_job_without_privacy(ledger):
-    ledger.charge_reported("brats", ("earlier", 1, "a"), 0.0, 0.0, None)
-    assert ledger.charge_reported("others", ("job", 1, "b"), 1.0, 1e-5, PatientBudget(epsilon=8)) == 1.0
+    charge_reported(ledger, "brats", ("earlier", 1, "a"), 0.0, 0.0, None)
+    assert charge_reported(ledger, "others", ("job", 1, "b"), 1.0, 1e-5, PatientBudget(epsilon=8)) == 1.0
     with pytest.raises(RefusedError, match="an earlier job") as refused:
-        ledger.charge_reported("brats", ("job", 1, "b"), 1.0, 1e-5, PatientBudget(epsilon=8))
+        charge_reported(ledger, "brats", ("job", 1, "b"), 1.0, 1e-5, PatientBudget(epsilon=8))
     assert refused.value.reason is Reason.BUDGET_SPENT
 
 
@@ -129,12 +130,13 @@ def test_a_budget_for_patients_comes_too_late_after_a_job_without_privacy(ledger
 )
 def test_an_accountant_that_starts_again_adds_to_what_it_had_reported(ledger, reports, spent):
     rounds = enumerate(reports, 1)
-    assert [ledger.charge_reported("brats", ("job", number, "a"), each, 1e-5, None) for number, each in rounds] == spent
+    found = [charge_reported(ledger, "brats", ("job", number, "a"), each, 1e-5, None) for number, each in rounds]
+    assert found == spent
 
 
 def test_a_round_that_was_trained_again_with_other_noise_is_charged_again(ledger):
     reports = [(1, "a", 1.0), (2, "b", 1.5), (2, "c", 1.5), (3, "d", 2.0), (3, "e", 2.0)]
-    spent = [ledger.charge_reported("brats", ("job", *update), epsilon, 1e-5, None) for *update, epsilon in reports]
+    spent = [charge_reported(ledger, "brats", ("job", *update), epsilon, 1e-5, None) for *update, epsilon in reports]
     assert spent == [1.0, 1.5, 3.0, 3.5, 4.0]
 
 
@@ -145,20 +147,20 @@ def test_charges_never_exceed_the_budget(tmp_path, costs, limit):
     ledger = Ledger(tmp_path / "ledger.db")
     for number, cost in enumerate(costs):
         try:
-            assert ledger.charge("brats", str(number), Cost(pure=cost), Budget(epsilon=limit)) <= limit
+            assert charge(ledger, "brats", str(number), Cost(pure=cost), Budget(epsilon=limit)) <= limit
         except RefusedError:
             continue
 
 
 def test_threads_do_not_overspend(ledger):
-    def charge(number):
+    def try_to_charge(number):
         try:
-            return ledger.charge("brats", str(number), ONE, Budget(epsilon=5.0)) is not None
+            return charge(ledger, "brats", str(number), ONE, Budget(epsilon=5.0)) is not None
         except RefusedError:
             return False
 
     with ThreadPoolExecutor(8) as pool:
-        assert sum(pool.map(charge, range(16))) == 5
+        assert sum(pool.map(try_to_charge, range(16))) == 5
 
 
 _CHARGE = """
@@ -166,9 +168,10 @@ import sys
 from pathlib import Path
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.budgets.ledger import Ledger
+from tests.unit.node.gateway.budgets.charges import charge
 ledger = Ledger(Path(sys.argv[1]))
 for number in range(100000):
-    ledger.charge("brats", str(number), Cost(pure=1.0), None)
+    charge(ledger, "brats", str(number), Cost(pure=1.0), None)
     print(number, flush=True)
 """
 

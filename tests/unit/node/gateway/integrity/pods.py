@@ -3,6 +3,8 @@
 import hashlib
 import shutil
 
+from tests.unit.node.gateway.budgets.charges import charge_reported
+
 from fedward_node.gateway import maintenance
 from fedward_node.gateway.audit_log.log_copies import digest_log
 from fedward_node.gateway.integrity.guarded_log import GuardedLog, Paths
@@ -37,8 +39,7 @@ class Pod:
     def spend(self, job, epsilon, dataset="liver"):
         digest = hashlib.sha256(job.encode()).hexdigest()
         ledger = self.paths.ledger()
-        ledger.charge_reported(dataset, (job, 1, digest), epsilon, 1e-5, BUDGET)
-        ledger.charge(dataset, f"{job}/1/1/{digest}/{digest}", None, None)
+        charge_reported(ledger, dataset, (job, 1, digest), epsilon, 1e-5, BUDGET)
         facts = {"job": job, "job_uid": job, "attempt": 1, "round": 1, "digest": digest, "nbytes": 1}
         loss = {"reported_epsilon": epsilon, "reported_delta": 1e-5, "reported_spent_epsilon": ledger.reported(dataset)}
         self.log.append("update", facts | loss | {"dataset": dataset})

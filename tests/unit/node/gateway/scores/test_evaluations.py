@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from bench.scoring import histograms
 from tests.unit.node.factories import SITE, refusal_of
 from tests.unit.node.gateway.scores.evaluation_calls import answer, leaving
 
@@ -9,7 +10,7 @@ from fedward_protocol.classifier import scored_classes
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.plan import Data, Evaluation, Target
 from fedward_protocol.reasons import Reason
-from fedward_protocol.scores.estimates.histograms import Histogram, histograms
+from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import Moments, summarise
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb

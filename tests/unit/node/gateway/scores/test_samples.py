@@ -2,11 +2,11 @@
 
 import numpy as np
 import pytest
+from bench.scoring import histograms
 from tests.unit.node.scoring import segmented, trainers_evaluation
 
 from fedward_protocol.datasets.cohort import Changes, Cohort, Member
 from fedward_protocol.plan import Evaluation
-from fedward_protocol.scores.estimates.histograms import histograms
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries

@@ -8,12 +8,13 @@ from types import SimpleNamespace
 
 import numpy as np
 from tests.unit.node.factories import DAY, FEDERATION, SITE, make_plan
+from tests.unit.protocol.updates import encode_update
 
 from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import DifferentialPrivacy, FedAvg, Model, Optimizer, Rounds, SharedNoise, Training
 from fedward_protocol.secure_aggregation import exponents
-from fedward_protocol.tensors import TensorFile, encode_update, write_tensors
+from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events, state
 from fedward_server.unmasking import UnmaskedMean

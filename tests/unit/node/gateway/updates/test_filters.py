@@ -13,6 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy import stats
+from tests.unit.protocol.updates import encode_update
 
 from fedward_node.gateway.budgets.accounting import Cost
 from fedward_node.gateway.updates.filters import Update, filter_update, sparse_vector
@@ -20,7 +21,7 @@ from fedward_node.noise import Random
 from fedward_protocol.plan import Exclude, Frozen, GaussianNoise, NormClip, Percentile, SparseVector
 from fedward_protocol.privacy.gaussian import gaussian_epsilon
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import Layout, TensorSpec, encode_update, open_update
+from fedward_protocol.tensors import Layout, TensorSpec, open_update
 
 UNLIKELY = 1e-4
 FILTERS = {

@@ -9,6 +9,7 @@ import grpc
 import numpy as np
 import pytest
 from tests.unit.node.factories import refusal_of
+from tests.unit.node.gateway.budgets.charges import charge_reported
 
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_protocol.job_token import Budget, PatientBudget
@@ -203,7 +204,7 @@ async def test_an_update_that_one_budget_refuses_is_not_charged_to_the_other(con
 async def test_a_second_dataset_of_the_same_patients_has_no_fresh_budget(
     connected_site, make_update, same_patients, is_refused
 ):
-    Ledger(connected_site.folder / "gateway/ledger.db").charge_reported("all", ("earlier", 1, "a"), 1.5, 1e-5, None)
+    charge_reported(Ledger(connected_site.folder / "gateway/ledger.db"), "all", ("earlier", 1, "a"), 1.5, 1e-5, None)
     private = changed((update := make_update()).header, epsilon=1.5, delta=1e-5)
     terms = {"patient_budget": PatientBudget(epsilon=2.0), "same_patients": same_patients}
     reply = await connected_site.submit(update, private, **terms)
@@ -211,14 +212,14 @@ async def test_a_second_dataset_of_the_same_patients_has_no_fresh_budget(
 
 
 async def test_the_spent_epsilon_beside_a_shared_budget_is_that_of_all_its_datasets(site):
-    Ledger(site.folder / "gateway/ledger.db").charge_reported("all", ("earlier", 1, "a"), 1.5, 1e-5, None)
+    charge_reported(Ledger(site.folder / "gateway/ledger.db"), "all", ("earlier", 1, "a"), 1.5, 1e-5, None)
     await site.restart()
     (await site.connect(patient_budget=PatientBudget(epsilon=2.0), same_patients=("all",))).cancel()
     assert site.value("gateway_spent_epsilon", dataset="brats", unit="patient") == 1.5
 
 
 async def test_a_restart_does_not_change_the_epsilon_of_a_shared_budget(site):
-    Ledger(site.folder / "gateway/ledger.db").charge_reported("all", ("earlier", 1, "a"), 1.5, 1e-5, None)
+    charge_reported(Ledger(site.folder / "gateway/ledger.db"), "all", ("earlier", 1, "a"), 1.5, 1e-5, None)
     (await site.connect(patient_budget=PatientBudget(epsilon=2.0), same_patients=("all",))).cancel()
     await site.restart()
     shown = [site.value(f"gateway_{each}_epsilon", dataset="brats", unit="patient") for each in ("spent", "budget")]
