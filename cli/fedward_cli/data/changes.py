@@ -69,7 +69,7 @@ class DataFiles:
         return self._newer(since) or "files have been replaced"
 
     def _contents(self) -> dict[Path, bytes]:
-        digests = FileDigests(file_of_digests(self._root))
+        digests = FileDigests(file_of_digests(self._root), self._root)
         regular = list(filter(os.path.isfile, [*self._files, *self._elsewhere]))
         contents = {}
         try:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import ENDINGS, SEGMENTS, ending_of, same_format
+from fedward_protocol.datasets.walking import walk_folders
 from fedward_protocol.reasons import Reason, RefusedError
 
 _OTHER_ENDINGS = (".dcm", ".img", ".npy", ".npz", ".h5", ".zip")
@@ -17,14 +18,12 @@ _OTHER_ENDINGS = (".dcm", ".img", ".npy", ".npz", ".h5", ".zip")
 def walk(root: Path) -> tuple[list[Path], int]:
     """List a folder's files at any depth, sorted, without hidden ones and a file system's `lost+found`.
 
-    Links to folders are followed; each folder is visited once, so a link back up does no harm.
-
     Returns:
         The files, and the number of sub-folders that cannot be opened, such as a link to a folder outside
         the mounted volume.
 
     Raises:
-        RefusedError: DATASET_EMPTY, or DATASET_UNREADABLE if the folder itself cannot be opened.
+        RefusedError: DATASET_EMPTY, or DATASET_UNREADABLE if the folder itself cannot be opened or is too deep.
     """
     files, _, unopened = walk_with_lost(root)
     return files, unopened
@@ -44,15 +43,8 @@ def walk_with_lost(root: Path) -> tuple[list[Path], list[Path], int]:
         raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
     files: list[Path] = []
     unopened: list[OSError] = []
-    visited = set()
-    for folder, folders, names in os.walk(root, onerror=unopened.append, followlinks=True):
-        status = Path(folder).stat()
-        if (status.st_dev, status.st_ino) in visited:
-            folders.clear()
-            continue
-        visited.add((status.st_dev, status.st_ino))
-        folders[:] = sorted(name for name in folders if not name.startswith(".") and name != "lost+found")
-        files += [Path(folder, name) for name in sorted(names) if not name.startswith(".")]
+    for folder, names in walk_folders(root, unopened.append):
+        files += [folder / name for name in names if not name.startswith(".")]
     # A broken link to an image is a file of its case that cannot be read; any other may have been a folder.
     lost = {path for path in files if not ending_of(path.name) and not os.access(path, os.F_OK)}
     return [path for path in files if path not in lost], sorted(lost), len(unopened) + len(lost)

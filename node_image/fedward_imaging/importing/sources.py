@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from fedward_imaging.dicom.files import Member, Source
+from fedward_protocol.datasets.walking import walk_folders
 
 MAX_MEMBERS = 500_000
 MAX_MEMBER_NBYTES = 4 << 30
@@ -50,15 +51,8 @@ def _walk(root: Path, on_problem: OnProblem) -> Iterator[Path]:
     def report(error: OSError) -> None:
         on_problem(error.filename, "a folder cannot be opened; correct its permissions")
 
-    visited = set()
-    for folder, folders, names in os.walk(root, onerror=report, followlinks=True):
-        real = os.path.realpath(folder)
-        if real in visited:
-            folders.clear()
-            continue
-        visited.add(real)
-        folders[:] = sorted(set(folders) - {"lost+found"})
-        yield from (Path(folder, name) for name in sorted(names))
+    for folder, names in walk_folders(root, report, with_hidden=True):
+        yield from (folder / name for name in names)
 
 
 def _members(archive: Path, on_problem: OnProblem) -> Iterator[Member]:

@@ -16,21 +16,21 @@ FILE_DIGESTS = "file-digests"
 
 _NBYTES = 32
 _TICK_S = 0.02
-_COARSE_TICK_S = 2.0
-"""The resolution of a file's times: usually, and on a file system that stores whole seconds."""
-_computed: dict[bytes, bytes] = {}
+"""The resolution of a file's times, on a file system that stores fractions of a second."""
+_computed: dict[tuple[Path, tuple[int, ...]], bytes] = {}
 """The digests that this process has computed, so that it reads a file once even without a store."""
 
 
 class FileDigests:
-    """The SHA-256 of files, remembered by each file's device, inode, size and times of modification and change.
+    """The SHA-256 of files, remembered by each file's path below `root` and its `file_state`.
 
     The file `store` keeps the digests between processes, without any name. If it is None, damaged or cannot be written,
     the next process reads the files again.
     """
 
-    def __init__(self, store: Path | None) -> None:
+    def __init__(self, store: Path | None, root: Path | None = None) -> None:
         self._store = store
+        self._prefix = f"{root}{os.sep}" if root else ""
         self._stored = _read_entries(store) if store else {}
         self._used: dict[bytes, bytes] = {}
 
@@ -40,15 +40,15 @@ class FileDigests:
         Raises:
             OSError: The file cannot be read.
         """
-        status = path.stat()
-        # A copy can set back the time of modification, but not that of the last change.
-        facts = (status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
-        version = hashlib.sha256(repr(facts).encode()).digest()
-        digest = self._stored.get(version) or _computed.get(version)
+        state = file_state(path)
+        if state is None:
+            return digest_file(path).digest
+        # A network share may number its files anew each time it is mounted, so only the path identifies a file.
+        version = hashlib.sha256(ascii((str(path).removeprefix(self._prefix), state)).encode()).digest()
+        digest = self._stored.get(version) or _computed.get((path, state))
         if digest is None:
-            await_next_tick(status.st_ctime_ns)
             digest = digest_file(path).digest
-            _computed[version] = digest
+            _computed[path, state] = digest
         self._used[version] = digest
         return digest
 
@@ -69,12 +69,25 @@ class FileDigests:
             Path(draft).replace(self._store)
 
 
-def await_next_tick(changed_ns: int) -> None:
-    """Wait until a further change would give a file that has just been written another time."""
-    tick_s = _TICK_S if changed_ns % 10**9 else _COARSE_TICK_S
-    age_s = (time.time_ns() - changed_ns) / 1e9
-    if abs(age_s) < tick_s:
-        time.sleep(tick_s - age_s)
+def file_state(path: Path) -> tuple[int, ...] | None:
+    """Return numbers that change with the file at a path; None if it could change unnoticed.
+
+    Call it before reading the file. The numbers do not tell files at different paths apart.
+
+    Raises:
+        OSError: The file does not exist.
+    """
+    status = path.stat()
+    # Shares with times in whole seconds, such as sshfs, give the time of modification for that of the last change.
+    if status.st_ctime_ns % 10**9 == 0:
+        return None
+    # A further change in the same tick would give a file that has just been written the same time.
+    age_s = (time.time_ns() - status.st_ctime_ns) / 1e9
+    if abs(age_s) < _TICK_S:
+        time.sleep(_TICK_S - age_s)
+    # A copy can set back the time of modification, but not that of the last change. Renaming a folder or redirecting a
+    # link changes neither, but leads to another inode.
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
 def _read_entries(store: Path) -> dict[bytes, bytes]:

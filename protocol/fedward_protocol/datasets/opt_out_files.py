@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import os
 import re
+from itertools import islice
 from pathlib import Path, PurePath
+
+from fedward_protocol.datasets.walking import walk_folders
 
 FILE = "opt-out.txt"
 OPT_OUT = re.compile(r"opt(ed|ing)?[\W_]*out(?!put|come|lier|line|er)s?", re.IGNORECASE)
@@ -50,19 +53,13 @@ def find_lists(root: Path, *, is_deep: bool = True, endings: tuple[str, ...] = (
 
     Raises:
         OSError: the folder itself cannot be opened.
+        RefusedError: its folders are too deep.
     """
     if not root.is_dir():
         return []
     next(root.iterdir(), None)
     found = []
-    visited = set()
-    for folder, folders, names in os.walk(root, followlinks=True):
-        status = Path(folder).stat()
-        if (status.st_dev, status.st_ino) in visited:
-            folders.clear()
-            continue
-        visited.add((status.st_dev, status.st_ino))
-        folders[:] = sorted(name for name in folders if is_deep and not name.startswith("."))
+    for folder, names in islice(walk_folders(root), None if is_deep else 1):
         relative = os.path.relpath(folder, root)
         for name in names:
             has_ending = name.lower().endswith(endings) and not _OF_TOOLS.fullmatch(name)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
+from fedward_protocol.datasets.walking import walk_folders
 
 _UNUSED_S = 30 * 86_400
 _MANY_FILES = 1000
@@ -65,21 +66,20 @@ def file_of_digests(root: Path) -> Path | None:
         status = root.stat()
     except OSError:
         return None
-    # A folder keeps these numbers when it is moved within its file system.
+    # A folder keeps these numbers when it is moved. Two folders that share them only displace each other's digests.
     return records / FILE_DIGESTS / f"{status.st_dev}-{status.st_ino}"
 
 
 def _is_large(root: Path) -> bool:
     entries = 0
     nbytes = 0
-    # Folders count too, so that a loop of links ends.
-    for parent, folders, files in os.walk(root, followlinks=True):
-        entries += len(folders) + len(files)
+    for parent, files in walk_folders(root):
+        entries += len(files)
         if entries >= _MANY_FILES:
             return True
         for name in files:
             with suppress(OSError):
-                nbytes += Path(parent, name).stat().st_size
+                nbytes += (parent / name).stat().st_size
             if nbytes >= _MANY_BYTES:
                 return True
     return False

@@ -15,7 +15,7 @@ from PIL import ImageFile
 import fedward_imaging
 from fedward_imaging.io.formats import DETACHED, ending_of
 from fedward_imaging.io.reading import companions
-from fedward_protocol.datasets.file_digests import await_next_tick
+from fedward_protocol.datasets.file_digests import file_state
 
 _PACKAGES = ("fedward", "imagecodecs", "nibabel", "numpy", "pillow", "pynrrd", "scipy", "simpleitk", "tifffile")
 _HEADER_BYTES = 1 << 16
@@ -38,13 +38,10 @@ def file_version(image: Path) -> bytes | None:
             return None
         if len(files) == 1 and _has_voxels_elsewhere(image):
             return None
-        found = [each.stat() for each in files]
+        states = list(map(file_state, files))
     except OSError:
         return None
-    await_next_tick(max(status.st_ctime_ns for status in found))
-    # A copy can set back the time of modification, but not that of the last change. Renaming a folder or redirecting a
-    # link changes neither, but leads to another inode.
-    return digest_of([(each.st_ino, each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in found])
+    return None if None in states else digest_of(states)
 
 
 def _has_voxels_elsewhere(image: Path) -> bool:
