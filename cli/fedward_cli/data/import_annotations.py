@@ -32,6 +32,11 @@ def run_annotation_import(
         f"  labels    {', '.join(f'{value} {name}' for name, value in report.labels.items())}",
         "The images keep their names, metadata and burnt-in text.",
     ]
+    if report.unlabelled:
+        lines.append(
+            f"{report.unlabelled} images without annotations have no mask, so training skips them. "
+            'If they show no finding, add "missingMasks": "empty" to dataset.json.'
+        )
     if out is not None:
         lines.append(f"Next: fedward data check {quote(str(out))} --html check.html")
     return "\n".join(map(visible, lines)), not report.problems.places

@@ -83,6 +83,7 @@ def summarise(
     # Separate masks could overlap, but often do not.
     masks_overlap = not declares_overlap and any(case.measurement.overlapping for case in cases)
     named = [label for label in labels if _may_be_named(folder, label.name, cases, min_holders)]
+    names = {label.name for label in named}
     could_overlap = len(labels) > 1 and not declares_overlap and (masks_overlap or _has_separate_masks(folder))
     if masks_overlap and not folder.declares_order:
         # The largest comes first, so that an organ does not cover its tumour.
@@ -99,7 +100,7 @@ def summarise(
         nonzero_fraction=round(float(np.median([case.measurement.nonzero_fraction for case in cases])), 2),
         channels=tuple(measured),
         incomplete_channels=tuple(incomplete),
-        labels=tuple(label for label in labels if label in named),
+        labels=tuple(label for label in labels if label.name in names),
         overlapping=declares_overlap or masks_overlap,
         sided_axes=_sided_axes(cases, min_cases),
         targets=tuple(targets),

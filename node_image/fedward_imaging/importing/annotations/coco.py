@@ -1,4 +1,4 @@
-"""Read COCO's instances: polygons and run lengths. pycocotools, the format's own library, fills them."""
+"""Read COCO's instances: run lengths, and polygons, which the format's own library pycocotools fills."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from fedward_imaging.importing.annotations.shapes import (
 )
 
 _COMPRESSED_RUNS = re.compile("([P-o]{0,6}[0-O])+")
-"""Matches valid compressed run lengths. pycocotools reads beyond the end of any other text."""
+"""Matches valid compressed run lengths."""
 _HOLE_FILLED = "a polygon lies within others of its object, and is filled; to keep holes, export run lengths"
 _WRONG_RUNS = "the run lengths of a mask do not add up to its size; export the annotations again"
 
@@ -63,7 +63,7 @@ class _File(Record):
 
 
 def read_coco(path: Path) -> list[Picture]:
-    """Return the images of a file; none if it has no annotations, as that of a challenge's test set."""
+    """Return the images of a file."""
     file = parse(_File, read_document(path))
     names = {category.id: category.name for category in file.categories}
     images = {image.id: image for image in file.images}
@@ -76,9 +76,8 @@ def read_coco(path: Path) -> list[Picture]:
         shapes[annotation.image_id].append(Shape(names[annotation.category_id], partial(_draw, annotation)))
     labels = list(names.values())
     return [
-        Picture(image.file_name, shapes[image.id], _size(image), labels, subset=path.stem)
+        Picture(image.file_name, shapes[image.id], _size(image), labels, path.stem, is_annotated=bool(file.annotations))
         for image in file.images
-        if file.annotations
     ]
 
 
@@ -87,12 +86,21 @@ def fill_polygons(polygons: Sequence[ArrayLike], size: Size) -> Patch:
     outlines = [points for polygon in polygons if len(points := checked_points(polygon, size)) > 2]
     if not outlines:
         return Patch(np.zeros((0, 0), bool))
-    width, height = size
-    runs = coco_masks.frPyObjects([points.ravel().tolist() for points in outlines], height, width)
+    # Only the outlines' bounding box is filled, because a slide has thousands of small objects.
+    every = np.concatenate(outlines)
+    corner = np.clip(np.floor(every.min(axis=0)) - 1, 0, np.subtract(size, 1))
+    width, height = (np.clip(np.ceil(every.max(axis=0)) + 2, corner + 1, size) - corner).astype(int).tolist()
+    runs = coco_masks.frPyObjects([(_on_grid(points) - corner).ravel().tolist() for points in outlines], height, width)
     pixels = _decode(coco_masks.merge(runs))
     areas = [area for each in runs if (area := int(coco_masks.area(each)))]
     may_have_hole = len(areas) > 1 and sum(areas) - np.count_nonzero(pixels) >= min(areas)
-    return Patch(pixels, note=_HOLE_FILLED if may_have_hole else "")
+    left, top = corner.astype(int).tolist()
+    return Patch(pixels, left, top, _HOLE_FILLED if may_have_hole else "")
+
+
+def _on_grid(points: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Round points to fifths of a pixel as pycocotools does, so that a shift cannot change how they are rounded."""
+    return np.where(points < 0, points, np.floor(5 * points + 0.5) / 5)
 
 
 def expand_runs(counts: Sequence[int], lines: int, length: int) -> NDArray[np.bool_]:
@@ -117,18 +125,38 @@ def _draw(annotation: _Annotation, size: Size) -> Patch:
         return fill_polygons(segmentation, size)
     if segmentation.size != size[::-1]:
         raise AnnotationError("a mask and its image differ in size; give the image that it was drawn on")
-    if isinstance(segmentation.counts, list):
-        return Patch(expand_runs(segmentation.counts, *size).T)
-    if not _COMPRESSED_RUNS.fullmatch(segmentation.counts):
+    counts = segmentation.counts
+    return _patch_of_runs(_unpacked(counts) if isinstance(counts, str) else counts, size)
+
+
+def _patch_of_runs(counts: Sequence[int], size: Size) -> Patch:
+    """Decode only those columns of a mask that its object covers."""
+    width, height = size
+    if sum(counts) != width * height or min(counts) < 0:
         raise AnnotationError(_WRONG_RUNS)
-    try:
-        pixels = _decode({"size": segmentation.size, "counts": segmentation.counts})
-    except ValueError:
-        raise AnnotationError(_WRONG_RUNS) from None
-    # pycocotools does not notice runs that end early, and leaves the remaining pixels undefined.
-    if coco_masks.encode(np.asfortranarray(pixels, np.uint8))["counts"] != segmentation.counts.encode():
+    if len(counts) == 1:
+        return Patch(np.zeros((0, 0), bool))
+    left, first = divmod(counts[0], height)
+    # The last run is background if the number of runs is odd.
+    runs = [first, *counts[1 : len(counts) // 2 * 2]]
+    runs.append(-sum(runs) % height)
+    return Patch(expand_runs(runs, sum(runs) // height, height).T, left)
+
+
+def _unpacked(text: str) -> list[int]:
+    """Return the run lengths in a compressed text. pycocotools only turns it into a mask of the whole image."""
+    if not _COMPRESSED_RUNS.fullmatch(text):
         raise AnnotationError(_WRONG_RUNS)
-    return Patch(pixels)
+    counts: list[int] = []
+    for digits in re.findall("[P-o]*[0-O]", text):
+        # Each character has five bits of a signed number, the lowest first.
+        bits = 5 * len(digits)
+        number = sum(((ord(digit) - ord("0")) & 31) << 5 * place for place, digit in enumerate(digits))
+        if number >> bits - 1:
+            number -= 1 << bits
+        # From the fourth run on, the number is the difference to the run before last.
+        counts.append(number + (counts[-2] if len(counts) > 2 else 0))
+    return counts
 
 
 def _decode(runs: dict[str, Any]) -> NDArray[np.bool_]:

@@ -34,12 +34,14 @@ from fedward_protocol.spreadsheets import copied_csv
 _TABLE = "imported-cases.csv"
 
 
-def list_pairs(folder: Path, masks: Mapping[Path, Path]) -> list[Case]:
-    """Return a case for each entry of `masks`, which maps an image's path to that of its mask.
+def list_pairs(folder: Path, masks: Mapping[Path, Path | None]) -> list[Case]:
+    """Return a case for each entry of `masks`, which maps an image's path to that of its mask, if it has one.
 
     If the images lie in folders that look like one folder per patient, the folder's name becomes the case's patient.
     """
-    cases = [Case(stem_of(path.name), {UNNAMED_CHANNEL: Volume(path)}, Volume(mask)) for path, mask in masks.items()]
+    cases = []
+    for path, mask in masks.items():
+        cases.append(Case(stem_of(path.name), {UNNAMED_CHANNEL: Volume(path)}, Volume(mask) if mask else None))
     patients = grouping_folders(folder, cases)
     if not patients or are_collections(set(filter(None, patients))):
         return cases
@@ -118,18 +120,24 @@ def declare_pairs(folder: Path, cases: Sequence[Case]) -> dict[str, str]:
     """
     if all(len(folders_of(folder, case.files[0])) == 1 for case in cases):
         return {"scanPath": "images/{case}.*", "maskPath": "masks/{case}.png"}
-    with suppress(RefusedError):
-        guessed = guess_pairs(
-            folder, parse_description(folder, {}), sorted(path for each in cases for path in each.files)
-        )
-        if guessed and {case.files for case in guessed.cases} == {case.files for case in cases}:
-            return {}
+    if _are_guessed(folder, cases):
+        return {}
     columns = {
         "image": [relative_path(folder, case.files[0]) for case in cases],
-        "mask": [relative_path(folder, case.files[1]) for case in cases],
+        "mask": [relative_path(folder, case.label.path) if case.label else "" for case in cases],
         "patient": [case.patient or "" for case in cases],
         "split": [split or "" for split in splits_of_folders(folder, cases)],
     }
     filled = [[name, *cells] for name, cells in columns.items() if any(cells)]
     (folder / _TABLE).write_bytes(copied_csv(list(map(list, zip(*filled, strict=True)))).encode())
     return {"caseTable": _TABLE}
+
+
+def _are_guessed(folder: Path, cases: Sequence[Case]) -> bool:
+    """Return whether the names of the files give these cases, including those that lack a mask."""
+    files = sorted(path for each in cases for path in each.files)
+    try:
+        guessed = guess_pairs(folder, parse_description(folder, {}), files)
+    except RefusedError:
+        return False
+    return guessed is not None and {case.files for case in guessed.cases} == {case.files for case in cases}

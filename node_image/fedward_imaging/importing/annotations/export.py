@@ -36,12 +36,16 @@ class Export:
     """A folder that an annotation tool has exported, with its annotation files and all its other files.
 
     Only files in this folder are read, even if an annotation names a path outside it.
+
+    Attributes:
+        is_partial: the folder has further annotation files than the one that was given.
     """
 
     root: Path
     annotations: Mapping[Path, Tool]
     files: Sequence[Path]
     unopened: int
+    is_partial: bool = False
 
 
 def find_export(source: Path) -> Export | None:
@@ -77,7 +81,15 @@ def find_export(source: Path) -> Export | None:
     if source.is_file():  # COCO keeps annotations/ beside the images
         root = source.parents[1] if source.parent.name.lower() == "annotations" else source.parent
     files, unopened = walk(root)
-    return Export(root, {path: found[path] for path in files if path in found}, files, unopened)
+    is_partial = source.is_file() and any(_has_annotations(path) for path in files if path != source)
+    return Export(root, {path: found[path] for path in files if path in found}, files, unopened, is_partial)
+
+
+def _has_annotations(path: Path) -> bool:
+    try:
+        return path.is_file() and tool_of(path.name, partial(open_source, path)) is not None
+    except OSError:
+        return True  # nothing shows otherwise
 
 
 class PictureIndex:
@@ -90,6 +102,10 @@ class PictureIndex:
                 self._by_stem[caseless(without_ending(path.name))].append(path)
                 if path.stem != without_ending(path.name):  # x.ome.tif is also x.ome
                     self._by_stem[caseless(path.stem)].append(path)
+
+    def namesakes(self, stem: str, folder: Path | None = None) -> list[Path]:
+        """Return the images that have this name before their ending, by default in any folder."""
+        return [path for path in self._by_stem.get(caseless(stem), []) if folder in (None, path.parent)]
 
     def find(self, name: str, annotations: Path, subset: str) -> Path | None:
         """Return the image that fits a name best; None if none has that name.

@@ -8,12 +8,13 @@ from functools import partial
 from pathlib import Path
 
 import numpy as np
-from PIL import Image, ImageDraw
+from PIL import Image
 from pydantic import Base64Bytes, Field
 
 from fedward_imaging.importing.annotations.shapes import (
     BOXES_FILLED,
     AnnotationError,
+    Band,
     Patch,
     Picture,
     Record,
@@ -61,26 +62,27 @@ def read_labelme(path: Path, line_width: int | None = None) -> list[Picture]:
 
 def _draw(shape: _Shape, stroke: int, size: Size) -> Patch:
     points = checked_points(shape.points, size)
-    canvas = Image.new("1", size)
-    pen = ImageDraw.Draw(canvas)
     kind = shape.shape_type or "polygon"
-    match kind, shape.points:
+    radius = math.dist(points[0], points[-1]) if kind == "circle" else 0
+    band = Band(points, radius + stroke, size)
+    pen = band.pen
+    match kind, band.points:
         case "polygon" | "oriented_rectangle", [_, _, _, *_]:
-            pen.polygon(shape.points, fill=1, outline=1)
+            pen.polygon(band.points, fill=1, outline=1)
         case "rectangle", [_, _] | [_, _, _, _]:
-            pen.rectangle([*points.min(axis=0), *points.max(axis=0)], fill=1)
-        case "circle", [centre, on_rim]:
-            pen.circle(centre, math.dist(centre, on_rim), fill=1)
+            pen.rectangle([*np.min(band.points, axis=0), *np.max(band.points, axis=0)], fill=1)
+        case "circle", [centre, _]:
+            pen.circle(centre, radius, fill=1)
         case "point", [centre]:
             pen.circle(centre, stroke / 2, fill=1)
         case "line" | "linestrip", _:
-            pen.line(shape.points, fill=1, width=stroke, joint="curve")
-        case "mask", [(left, top), _] if shape.mask:
+            pen.line(band.points, fill=1, width=stroke, joint="curve")
+        case "mask", [_, _] if shape.mask:
+            left, top = shape.points[0]
             return _stored_mask(shape.mask, int(left), int(top))
         case _:
             raise AnnotationError(f"a {kind[:32]} with {len(points)} points cannot be filled; redraw it as a polygon")
-    box = canvas.getbbox() or (0, 0, 1, 1)
-    return Patch(np.asarray(canvas.crop(box).convert("L")) > 0, *box[:2])
+    return band.patch()
 
 
 def _stored_mask(content: bytes, left: int, top: int) -> Patch:

@@ -26,6 +26,7 @@ from fedward_imaging.importing.annotations.cvat import read_cvat
 from fedward_imaging.importing.annotations.dataset import declare_pairs, list_pairs, remove_withdrawn
 from fedward_imaging.importing.annotations.export import Agreement, Export, PictureIndex
 from fedward_imaging.importing.annotations.labelme import read_labelme
+from fedward_imaging.importing.annotations.omitted import omitted_images
 from fedward_imaging.importing.annotations.painting import paint
 from fedward_imaging.importing.annotations.qupath import read_qupath
 from fedward_imaging.importing.annotations.shapes import UNCLASSIFIED, AnnotationError, Picture
@@ -50,6 +51,10 @@ _READERS: dict[Tool, Callable[[Path, int | None], list[Picture]]] = {
 }
 _ONE_FILE_EACH = (Tool.LABELME, Tool.QUPATH)
 _MISSING = "an image is missing"
+_PERHAPS_ANNOTATED = (
+    "images without annotations, because annotations that were not imported may belong to them; to keep them, give "
+    "the whole export and correct its problems"
+)
 _EXIF_TURNED = "an image is turned by its EXIF orientation, which some tools ignore; check that its outlines fit"
 
 
@@ -123,11 +128,17 @@ class _Import:
 
     The annotation files are read twice, so that only one is in memory at a time: first to collect the labels and the
     images' names, and then to paint the masks.
+
+    An image that the annotations omit is copied without a mask, so that dataset.json can declare it healthy. That would
+    be wrong for one whose annotations have only failed to reach it, so none is copied while any annotations are loose.
     """
 
     def __init__(self, export: Export, out: Path, report: ImportReport, line_width: int | None) -> None:
         self._line_width = line_width
-        self._masks: dict[Path, Path] = {}
+        self._masks: dict[Path, Path | None] = {}
+        self._annotated: set[Path] = set()
+        self._subsets: dict[Path, str] = {}
+        self._has_loose_annotations = export.is_partial
         self._outlined: set[Path] = set()
         self._export = export
         self._out = out
@@ -161,8 +172,38 @@ class _Import:
                     raise AnnotationError("two images would get the same name; rename one, also in its annotations")
                 self._write(objects.labelled(picture), case, values, partial(self._report.notes.add, place))
             progress("drawing masks", len(cases))
-        self._account_for_others({*sources, *self._export.annotations})
+        self._has_loose_annotations |= bool(strays) or self._has_unread_file()
+        self._account_for_others({*sources, *self._export.annotations, *self._copy_omitted(set(masks))})
         self._complete(opt_outs)
+
+    def _has_unread_file(self) -> bool:
+        """Return whether an image has a file named like its annotations that is too damaged to be recognised."""
+        read = self._export.annotations
+        endings = {path.suffix for path, tool in read.items() if tool in _ONE_FILE_EACH}
+        unread = [path for path in self._export.files if path.suffix in endings and path not in read]
+        return any(not self._annotated.issuperset(self._index.namesakes(path.stem)) for path in unread)
+
+    def _copy_omitted(self, taken: set[Path]) -> list[Path]:
+        """Copy the images that the annotations omit, and return them. `taken` has the others' `_Case.mask`."""
+        omitted = omitted_images(self._export, self._annotated)
+        for path in omitted:
+            place = str(path.relative_to(self._export.root))
+            case = _Case(path, self._target(path, self._subsets.get(path, "")))
+            if self._has_loose_annotations:
+                self._report.unused.add(place, _PERHAPS_ANNOTATED)
+            elif case.mask in taken:
+                self._report.unused.add(place, "images that would get the name of another; rename them if they differ")
+            else:
+                taken.add(case.mask)
+                image = self._out / "images" / case.target
+                image.parent.mkdir(parents=True, exist_ok=True)
+                try:
+                    shutil.copyfile(path, image)
+                except (PermissionError, FileNotFoundError, shutil.SpecialFileError):
+                    self._report.problems.add(place, "a file cannot be opened; correct its permissions, or the link")
+                else:
+                    self._masks[image] = None
+        return omitted
 
     def _complete(self, opt_outs: Sequence[Line]) -> None:
         pairs = list_pairs(self._out, self._masks)
@@ -175,35 +216,47 @@ class _Import:
             self._report.unused.add(str(image.relative_to(self._out)), "images of patients who have opted out")
         if kept.isdisjoint(self._outlined):
             raise CannotImportError("no image with an outline can be imported")
-        self._report.labelled = len(pairs)
+        self._report.labelled = sum(case.label is not None for case in pairs)
+        self._report.unlabelled = len(pairs) - self._report.labelled
         document = {"labels": {BACKGROUND: 0, **self._report.labels}, **declare_pairs(self._out, pairs)}
         (self._out / DESCRIPTION).write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
 
     @contextmanager
-    def _reporting(self, place: str) -> Iterator[None]:
+    def _reporting(self, place: str, *, has_image: bool = True) -> Iterator[None]:
+        """Report an error as a problem. `has_image` says whether the image that it concerns is known."""
         try:
             yield
-        except AnnotationError as error:
-            self._report.problems.add(place, str(error))
-        except RefusedError as refused:
-            self._report.problems.add(place, refused.detail)
+        except (AnnotationError, RefusedError) as error:
+            self._report.problems.add(place, error.detail if isinstance(error, RefusedError) else str(error))
+            self._has_loose_annotations |= not has_image
 
     def _pictures(self) -> Iterator[tuple[str, Picture, _Case]]:
         for path, tool in self._export.annotations.items():
             file = str(path.relative_to(self._export.root))
             pictures = []
-            with self._reporting(file):
+            with self._reporting(file, has_image=False):
                 pictures = _READERS[tool](path, self._line_width)
             for picture in pictures:
                 place = f"{file}: {picture.name}"
-                with self._reporting(place):
+                if not picture.is_annotated:
+                    self._subsets |= dict.fromkeys(self._listed(path, picture), picture.subset)
+                    continue
+                with self._reporting(place, has_image=False):
                     yield place, picture, self._case(path, picture)
+
+    def _listed(self, annotations: Path, picture: Picture) -> list[Path]:
+        try:
+            source = self._index.find(picture.name, annotations, picture.subset)
+        except AnnotationError:  # the folders of these namesakes decide their splits
+            return []
+        return [source] if source else []
 
     def _case(self, annotations: Path, picture: Picture) -> _Case:
         source = self._index.find(picture.name, annotations, picture.subset)
         is_namesake = source and source.with_name(without_ending(source.name)) == annotations.with_suffix("")
         if picture.embedded and not is_namesake:  # after files were renamed, the stored path may be another image's
-            return _Case(None, self._target(annotations.with_suffix(_ending(picture.embedded)), picture))
+            self._annotated.update(filter(None, [source]), self._index.namesakes(annotations.stem, annotations.parent))
+            return _Case(None, self._target(annotations.with_suffix(_ending(picture.embedded)), picture.subset))
         tool = self._export.annotations[annotations]
         is_renamed = source is None
         if tool is Tool.LABELME and not (source and caseless(source.stem) == caseless(annotations.stem)):
@@ -220,14 +273,15 @@ class _Import:
                 f"{_MISSING}, or has another name than its annotations give; put it into the source's folder under "
                 "that name, as PNG, JPEG, TIFF or BMP"
             )
+        self._annotated.add(source)
         root = self._export.root
         # Beside its own file, an image is found wherever the annotator's computer had it.
         name = "" if tool in _ONE_FILE_EACH and source.parent == annotations.parent else picture.name
         agreement = Agreement.of(source.relative_to(root), name, annotations.relative_to(root), picture.subset)
         peers = tool if tool in _ONE_FILE_EACH else annotations
-        return _Case(source, self._target(source, picture), is_renamed, agreement, peers)
+        return _Case(source, self._target(source, picture.subset), is_renamed, agreement, peers)
 
-    def _target(self, path: Path, picture: Picture) -> Path:
+    def _target(self, path: Path, subset: str) -> Path:
         """Return the path below the dataset's images/ folder to which the image at `path` is copied.
 
         The image keeps its folders, because they may name its patient or split. If they name no split but the
@@ -235,7 +289,7 @@ class _Import:
         """
         names = path.relative_to(self._export.root).parent.parts
         folders = [split_within(name) or "" if OF_IMAGES.fullmatch(name) else name for name in names]
-        side = None if folder_split(folders) else split_within(picture.subset)
+        side = None if folder_split(folders) else split_within(subset)
         return Path(side or "", *folders, path.name)
 
     def _number_labels(self, drawn: Counter[str], defined: set[str]) -> dict[str, int]:
@@ -301,7 +355,7 @@ class _Import:
             elif path not in used:
                 is_picture = ending_of(path.name) in PICTURES
                 why = (
-                    "images without annotations"
+                    "masks, overlays and copies of the annotated images"
                     if is_picture
                     else "other files; copy any that name patients or a split"
                 )

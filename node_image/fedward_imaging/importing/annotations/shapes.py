@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -74,6 +75,7 @@ class Picture:
         labels: the labels that the file defines, whether or not they are drawn.
         subset: a name that may be that of the image's split.
         embedded: the image's own file, if the annotations hold it.
+        is_annotated: False if the file only lists the image, as that of a challenge's test set does.
         notes: warnings for the import's report.
     """
 
@@ -83,6 +85,7 @@ class Picture:
     labels: Sequence[str] = ()
     subset: str = ""
     embedded: bytes | None = None
+    is_annotated: bool = True
     notes: Sequence[str] = ()
 
 
@@ -119,9 +122,34 @@ def checked_points(coordinates: ArrayLike, size: Size) -> NDArray[np.float64]:
     return points
 
 
+class Band:
+    """A canvas of only those rows of an image that a shape reaches, so that a small shape on a slide is drawn quickly.
+
+    Args:
+        points: the shape's points (N, 2) in the image.
+        reach: how far the shape extends beyond them.
+        size: the size of the image.
+
+    Attributes:
+        points: the shape's points on the canvas.
+    """
+
+    def __init__(self, points: NDArray[np.float64], reach: float, size: Size) -> None:
+        width, height = size
+        self._top = min(max(math.floor(points[:, 1].min() - reach) - 1, 0), height - 1)
+        bottom = min(math.ceil(points[:, 1].max() + reach) + 2, height)
+        self._canvas = Image.new("1", (width, max(bottom - self._top, 1)))
+        self.pen = ImageDraw.Draw(self._canvas)
+        self.points = [(x, y - self._top) for x, y in points.tolist()]
+
+    def patch(self) -> Patch:
+        """Return what `pen` has drawn."""
+        left, top, right, bottom = self._canvas.getbbox() or (0, 0, 1, 1)
+        return Patch(np.asarray(self._canvas.crop((left, top, right, bottom)).convert("L")) > 0, left, self._top + top)
+
+
 def draw_line(coordinates: ArrayLike, width: int, size: Size) -> Patch:
     """Draw a line through points, with a width in pixels."""
-    canvas = Image.new("L", size)
-    points = [(float(x), float(y)) for x, y in checked_points(coordinates, size)]
-    ImageDraw.Draw(canvas).line(points, fill=1, width=width, joint="curve")
-    return Patch(np.asarray(canvas) > 0)
+    band = Band(checked_points(coordinates, size), width, size)
+    band.pen.line(band.points, fill=1, width=width, joint="curve")
+    return band.patch()

@@ -2,6 +2,7 @@
 
 import base64
 import io
+import json
 import shutil
 
 import numpy as np
@@ -28,7 +29,7 @@ from tests.unit.cli.importing.annotation_files import (
     labelme,
     qupath,
 )
-from tests.unit.imaging.datasets.sites import noise, write
+from tests.unit.imaging.datasets.sites import declare, noise, sizes_of, split_of, write
 
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.survey import survey
@@ -175,3 +176,74 @@ def test_the_pictures_in_images_ts_stay_held_out(tmp_path):
         qupath(tmp_path / "in" / folder, [feature("cell", [corners(*CELL)])])
     imported(tmp_path)
     assert [case.side for case in find_cases(tmp_path / "out").cases].count("test") == 3
+
+
+def maskless(root):
+    return sorted(case.files[0].name for case in find_cases(root).cases if not case.label)
+
+
+@pytest.mark.parametrize("tool", CELLS)
+@pytest.mark.parametrize("folder", [".", "images", "images/healthy"])
+def test_an_image_that_the_annotations_omit_is_kept_and_the_declaration_makes_it_healthy(tmp_path, tool, folder):
+    export, shapes = CELLS[tool]
+    export(tmp_path / "in", shapes)
+    for name in ("d4.png", "e5.png", "a1_overlay.png"):
+        write(tmp_path / "in" / folder / name)
+    write(tmp_path / "in/masks/a1_cell.png", block(*CELL))
+    (tmp_path / "in/opt-out.txt").write_text("e5\n")
+    assert imported(tmp_path)["nucleus"].any()
+    assert maskless(tmp_path / "out") == ["d4.png"]
+
+    declare(tmp_path / "out", missingMasks="empty")
+    sizes = [sizes_of(tmp_path / "out", index)["nucleus"] for index in range(len(find_cases(tmp_path / "out").cases))]
+    assert sorted(sizes) == [0, 8, 8, 8]
+
+
+def test_omitted_images_spoil_no_split_and_a_test_set_without_annotations_stays_unused(tmp_path):
+    coco(tmp_path / "in", {"cell": POLYGON}, NAMES, "instances_train.json")
+    coco(tmp_path / "in", {"cell": POLYGON}, ["d4"], "instances_val.json")
+    coco(tmp_path / "in", {}, ["e5"], "image_info_test.json")
+    write(tmp_path / "in/images/f6.png")
+    imported(tmp_path)
+    assert len(list((tmp_path / "out/images").rglob("*.png"))) == 6
+    assert [name[-2:] for name in split_of(tmp_path / "out").validation] == ["d4"]
+
+    declare(tmp_path / "out", missingMasks="empty")
+    assert maskless(tmp_path / "out") == ["f6.png"]
+    assert [name[-2:] for name in split_of(tmp_path / "out").validation] == ["d4"]
+
+
+@pytest.mark.parametrize("fault", ["cut short", "empty", "renamed image", "one file given"])
+def test_an_image_whose_annotations_were_not_imported_cannot_become_healthy(tmp_path, fault):
+    source = tmp_path / "in"
+    labelme(source, CELLS["LabelMe"][1])
+    file = source / "c3.json"
+    if fault == "renamed image":
+        (source / "c3.png").rename(source / "z9.png")
+    elif fault == "one file given":
+        source /= "a1.json"
+    else:
+        file.write_text(file.read_text()[:-9] if fault == "cut short" else "")
+    assert "may belong to them" in data("import", source, tmp_path / "out")[1]
+    assert maskless(tmp_path / "out") == []
+
+
+@pytest.mark.parametrize("form", ["polygons", "runs", "compressed runs"])
+def test_small_objects_anywhere_in_an_image_are_filled_as_coco_does(tmp_path, form):
+    rng = np.random.default_rng(0)
+    centres = rng.uniform((2, 2), (WIDTH - 2, HEIGHT - 2), (12, 1, 2))
+    polygons = (centres + rng.uniform(-6, 6, (12, 6, 2))).round(1).reshape(12, 1, -1).tolist()
+    names = [f"{number:02}" for number in range(12)]
+    coco(tmp_path / "in", {"cell": POLYGON}, names)
+    file = tmp_path / "in/annotations/instances_default.json"
+    document = json.loads(file.read_text())
+    expected = []
+    for annotation, polygon in zip(document["annotations"], polygons, strict=True):
+        (runs,) = coco_masks.frPyObjects(polygon, HEIGHT, WIDTH)
+        expected.append(coco_masks.decode(runs))
+        edges = np.flatnonzero(np.diff(expected[-1].ravel("F"), prepend=0))
+        counts = np.diff([0, *edges, HEIGHT * WIDTH]).tolist() if form == "runs" else runs["counts"].decode()
+        annotation["segmentation"] = polygon if form == "polygons" else runs | {"counts": counts}
+    file.write_text(json.dumps(document))
+    imported(tmp_path)
+    np.testing.assert_equal([np.asarray(Image.open(tmp_path / f"out/masks/{name}.png")) for name in names], expected)
