@@ -3,9 +3,13 @@
 Bonawitz et al.: Practical Secure Aggregation for Privacy-Preserving Machine Learning. CCS 2017.
 https://eprint.iacr.org/2017/281
 
-An update is a vector of 32-bit integers. Its word 0 is the number of training cases, the others are the weighted values
-in the order of the update's layout. Where weights are a power of the cases, a last word has the weight. Sums and masks
-are taken modulo 2³².
+An update is a vector of 32-bit integers: from word 1 on, the weighted values in the order of the update's layout. Sums
+and masks are taken modulo 2³². The site's weight is summed too, in one of two encodings:
+
+- In the adaptive encoding, it is a number of 256 bits with masks of its own. The hub fits the ranges of the values to
+  the last round's sum of weights. If an update does not fit, the round's masking is repeated with wider ranges.
+- In the fixed encoding, the only one of release 0.12, word 0 is the number of training cases. Where weights are a power
+  of the cases, a last word has the weight. Values are scaled by the weights' cap, and must fit.
 
 The secret sharing is our own, because `cryptography` has none and PyCryptodome shares only 16 bytes. Flower's SecAgg+
 draws its masks from a seed of 32 bits, which a hub can try out.
@@ -28,9 +32,10 @@ from numpy.typing import NDArray
 from fedward_protocol.default_cap import MOST_SAMPLES
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Plan
+from fedward_protocol.privacy import shared_noise
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, Layout, TensorFile, Values, blocks
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, BlockSource, Layout, TensorFile, Values, blocks
 
 Words = NDArray[np.uint32]
 
@@ -39,7 +44,19 @@ SHARED_NOISE_EXPONENT = 6
 
 It is a constant, because a hub that could choose the range could have the noise rounded away.
 """
+MAX_REPEATS = 2
+"""How often a round's masking may begin again. One repeat is enough, unless a trainer has lost its update meanwhile."""
+WIDENING_STEP = 4
+"""A site asks for a wider range in multiples of this many bits, so that the hub learns only an order of magnitude."""
+WEIGHT_NBYTES = 32
+"""The length of a masked weight. Any real sum leaves its upper half empty, which shows that the masks cancel out."""
 
+_WEIGHT_UNIT = 2.0**-32
+_WEIGHT_MODULUS = 256**WEIGHT_NBYTES
+_WORD_OF_WEIGHT = 2**66
+"""The place in a mask's stream from which a weight is masked, far beyond any model's values."""
+_USUAL_CASES = 1024
+"""The adaptive encoding allows for sites of this size until the sum of the weights is known."""
 _PRIME = 2**521 - 1
 _SECRET_NBYTES = 32
 _WORDS_PER_BLOCK = 4  # of AES
@@ -54,18 +71,30 @@ def weight_cap(plan: Plan) -> int:
     return plan.training.weight_cap or MOST_SAMPLES
 
 
-def round_context(plan: Plan, attempt: int, round_number: int) -> bytes:
-    """Return the bytes that identify a job's attempt and round, to which keys, masks and signatures are bound."""
-    return b"fedward secure aggregation 1\n" + plan.digest() + f"{attempt}/{round_number}\n".encode()
+def reference_weight(plan: Plan, *, is_adaptive: bool) -> float:
+    """Return the weight of a site whose values fill the ranges that the hub sends. A lighter site has more room."""
+    rule = plan.aggregation
+    cap = weight_cap(plan)
+    if not is_adaptive or shared_noise.settings_of(plan):
+        return rule.weight_of(cap)
+    # An exponent above 1 must not raise it, because the rounding of small sites' values grows with it.
+    return min(rule.weight_of(min(cap, _USUAL_CASES)), _USUAL_CASES)
 
 
-def update_context(context: bytes, model_digest: bytes, ranges: Sequence[int]) -> bytes:
+def round_context(plan: Plan, attempt: int, round_number: int, repeat: int = 0) -> bytes:
+    """Return the bytes that identify one masking of a job's round, to which keys, masks and signatures are bound."""
+    masking = f"{attempt}/{round_number}/{repeat}" if repeat else f"{attempt}/{round_number}"
+    return b"fedward secure aggregation 1\n" + plan.digest() + f"{masking}\n".encode()
+
+
+def update_context(context: bytes, model_digest: bytes, ranges: Sequence[int], *, is_adaptive: bool) -> bytes:
     """Extend a round's `context` by the model's digest and the fixed-point ranges, for deriving pairwise masks.
 
     Masks then cancel only between sites that received the same model and ranges. Otherwise the hub could send different
     ones, so that only one site's update is not zero.
     """
-    return context + model_digest + str(list(ranges)).encode()
+    encoding = b"adaptive" if is_adaptive else b""
+    return context + model_digest + str(list(ranges)).encode() + encoding
 
 
 def derive(key: bytes, purpose: bytes, length: int = 16) -> bytes:
@@ -116,10 +145,32 @@ class Mask:
 
     def add_to(self, words: Words, first: int) -> None:
         """Apply the mask in place to `words`, the part of the vector that begins at the index `first`."""
+        (np.subtract if self.is_negative else np.add)(words, self._words(first, words.size), out=words)
+
+    @property
+    def of_weight(self) -> int:
+        """The number that this mask adds to a weight in the adaptive encoding."""
+        number = int.from_bytes(self._words(_WORD_OF_WEIGHT, WEIGHT_NBYTES // 4).tobytes())
+        return -number if self.is_negative else number
+
+    def _words(self, first: int, count: int) -> Words:
         block, skipped = divmod(first, _WORDS_PER_BLOCK)
         stream = Cipher(algorithms.AES128(self.key), modes.CTR(block.to_bytes(16))).encryptor()
-        mask = np.frombuffer(stream.update(bytes(4 * (skipped + words.size))), "<u4")[skipped:]
-        (np.subtract if self.is_negative else np.add)(words, mask, out=words)
+        return np.frombuffer(stream.update(bytes(4 * (skipped + count))), "<u4")[skipped:]
+
+
+def mask_weight(weight: float, masks: Iterable[Mask]) -> bytes:
+    """Encode a site's weight for the adaptive encoding, and add the masks."""
+    masked = round(weight / _WEIGHT_UNIT) + sum(mask.of_weight for mask in masks)
+    return (masked % _WEIGHT_MODULUS).to_bytes(WEIGHT_NBYTES)
+
+
+def sum_weights(masked: Iterable[bytes], masks: Iterable[Mask]) -> float | None:
+    """Return the sum of masked weights, given the masks that unmask it; None if the masks do not cancel out."""
+    total = (sum(map(int.from_bytes, masked)) + sum(mask.of_weight for mask in masks)) % _WEIGHT_MODULUS
+    if not 0 < total < math.isqrt(_WEIGHT_MODULUS):
+        return None
+    return total * _WEIGHT_UNIT
 
 
 def pairwise(site: str, private: bytes, others: Mapping[str, bytes], context: bytes) -> list[Mask]:
@@ -171,8 +222,16 @@ def _headroom_for_weights(plan: Plan) -> int:
     return max(0, math.floor(math.log2(growth)))
 
 
+def headroom_for_sum(plan: Plan, total_weight: float) -> int:
+    """Return the further bits of range that the heaviest site can need, if all sites together have this weight."""
+    if shared_noise.settings_of(plan):
+        return 0
+    heaviest = min(total_weight, plan.aggregation.weight_of(weight_cap(plan)))
+    return math.ceil(math.log2(max(1.0, heaviest / reference_weight(plan, is_adaptive=True))))
+
+
 def resolution(plan: Plan, exponent: int) -> float:
-    """Return the quantisation step of a tensor with the range ±2^`exponent`, at a site with the largest weight."""
+    """Return the quantisation step of a tensor with the range ±2^`exponent`, at a site with the reference weight."""
     return 2.0 ** (exponent - 31) * len(plan.training_sites)
 
 
@@ -181,21 +240,23 @@ class FixedPoint:
 
     Args:
         layout: The layout of an update. Its order does not depend on the file that the hub sends as the model.
-        ranges: For each tensor the exponent e, such that its values must lie within ±2^e.
+        ranges: For each tensor the exponent e, such that a site with the reference weight has the range ±2^e.
     """
 
-    def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int]) -> None:
+    def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int], *, is_adaptive: bool) -> None:
+        self._layout = layout
         self._sites = len(plan.training_sites)
         self._rule = plan.aggregation
-        self._largest_weight = self._rule.weight_of(weight_cap(plan))
-        self._weight_unit = self._largest_weight / ((2**32 - 1) // self._sites)
+        self._reference_weight = reference_weight(plan, is_adaptive=is_adaptive)
+        self._limit = 2**31 / self._sites * (1 - 2**-20)
+        self._weight_unit = self._reference_weight / ((2**32 - 1) // self._sites)
         self._units = {
             spec.name: resolution(plan, exponent) for spec, exponent in zip(layout.specs, ranges, strict=True)
         }
         starts = np.cumsum([1, *(spec.size for spec in layout.specs)]).tolist()
         self._starts = dict(zip(self._units, starts, strict=False))
         self.weight_word: int | None = None if self._rule.exponent == 1 else starts[-1]
-        """The index of the weight in the masked vector; None if the number of training cases is the weight."""
+        """The index of the weight in the fixed encoding; None if the number of training cases is the weight."""
 
     def word(self, name: str, start: int) -> int:
         """Return the index in the masked vector of element `start` of the tensor `name`."""
@@ -211,7 +272,23 @@ class FixedPoint:
 
     def share_in_use(self, weight: float) -> float:
         """Return the share of the integers' range that sites with this sum of weights use for their values."""
-        return weight / (self._largest_weight * self._sites)
+        return weight / (self._reference_weight * self._sites)
+
+    def missing_bits(self, update: BlockSource, samples: int) -> dict[str, int]:
+        """Return the tensors of a finite update that do not fit, with the bits by which their ranges must grow."""
+        missing: dict[str, int] = {}
+        for name, start, stop in blocks(self._layout):
+            values = update.read(name, start, stop)
+            peak = max(float(values.max()), -float(values.min()))
+            # The margin allows for the rounding of float32 in `encode`.
+            excess = peak * self._factor(name, samples) / self._limit * (1 + 2**-20)
+            if excess > 1:
+                bits = WIDENING_STEP * math.ceil(math.log2(excess) / WIDENING_STEP)
+                missing[name] = max(bits, missing.get(name, 0))
+        return missing
+
+    def _factor(self, name: str, samples: int) -> float:
+        return self._rule.weight_of(samples) / self._reference_weight / self._units[name]
 
     def encode(self, name: str, values: Values, samples: int) -> Words:
         """Encode a block of the tensor `name` as fixed-point integers, times the weight of the site's `samples`.
@@ -219,9 +296,8 @@ class FixedPoint:
         Raises:
             RefusedError: FILTER_FAILED, the sum could overflow.
         """
-        limit = 2**31 / self._sites * (1 - 2**-20)
-        scaled = values * np.float32(self._rule.weight_of(samples) / self._largest_weight / self._units[name])
-        if not -limit <= scaled.min() <= scaled.max() <= limit:
+        scaled = values * np.float32(self._factor(name, samples))
+        if not -self._limit <= scaled.min() <= scaled.max() <= self._limit:
             detail = f"{name} contains NaN or changes by more than can be added up; lower training.optimizer.lr, start "
             detail += "from trained weights, or exclude the tensor with a filter"
             raise RefusedError(Reason.FILTER_FAILED, detail)
@@ -233,7 +309,7 @@ class FixedPoint:
 
         `samples` is the sum of the sites' weights.
         """
-        return total.view(np.int32) * np.float32(self._units[name] * self._largest_weight / samples)
+        return total.view(np.int32) * np.float32(self._units[name] * self._reference_weight / samples)
 
 
 def word(number: int) -> Words:

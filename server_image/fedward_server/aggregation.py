@@ -274,12 +274,14 @@ class Aggregated:
     """The result of aggregating a round's updates.
 
     `model` is the digest of the new global model. By site, `shares` has the update's weight in the aggregate, and
-    `measures` its L2 norm and its cosine similarity to the other updates.
+    `measures` its L2 norm and its cosine similarity to the other updates. With secure aggregation, only
+    `total_weight` is known: the sum of the sites' weights.
     """
 
     model: FileDigest
     shares: dict[str, float]
     measures: dict[str, Measure] = field(default_factory=dict)
+    total_weight: float = 0.0
 
 
 def check_enough(rule: Aggregation, updates: int) -> None:
@@ -386,10 +388,12 @@ def aggregate_round(
     measures = mark_clipped(screen(arrivals, state.conducts, plan, model_norm), arrivals, state)
     refused = {site for site, measure in measures.items() if measure.is_refused}
 
+    total_weight = 0.0
     if state.masking is not None and state.latest is not None:
         # Secure aggregation reveals only the weighted mean, which stands in for all updates.
         mean = UnmaskedMean(plan, state.masking, arrived, model, state.latest.digest)
         updates = [Update("", mean, 1.0)]
+        total_weight = mean.weight
     else:
         accepted = [(update, path) for update, path in arrived if update.site not in refused]
         updates = [_open_weighted(update, path, model.layout, plan) for update, path in accepted]
@@ -415,7 +419,7 @@ def aggregate_round(
         moments_out=models.moment_paths(round_number, moment_count),
         witness=directions.take if measures else None,
     )
-    return replace(made, measures=directions.add_to(measures, made.shares))
+    return replace(made, measures=directions.add_to(measures, made.shares), total_weight=total_weight)
 
 
 def _open_weighted(update: UpdateArrived, path: Path, layout: Layout, plan: Plan) -> Update:

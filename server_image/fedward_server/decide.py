@@ -5,9 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from google.protobuf.message import DecodeError
+
 from fedward_protocol.plan import Rounds
 from fedward_protocol.reasons import Reason
+from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
+from fedward_server.screening import refuse_masked
 from fedward_server.state import JobState, Masking, Phase, Step
 
 _MIN_REOPENED_S = 1800.0
@@ -204,7 +208,10 @@ def round_counts_from(state: JobState, away: Mapping[str, float], advanced: Mapp
     if len(state.arrivals) >= state.plan.rounds.quorum:
         # A site that joins late, or has restarted, preprocesses its cases while the others go on.
         missing -= away.keys()
-    return _last_advance(state, missing, advanced)
+    counts_from = _last_advance(state, missing, advanced)
+    if state.masking is not None and state.masking.repeat:
+        return max(counts_from, state.masking.opened_at)  # the updates are uploaded once more
+    return counts_from
 
 
 def _spent_sites(state: JobState, *, waits_for_repair: bool) -> tuple[str, ...]:
@@ -254,6 +261,8 @@ def _decide_phase(
         return _decide_only_test(state, away, advanced, now)
     if state.tested is not None:
         return _decide_test(state, away, advanced, now)
+    if (failure := _lacks_sound_updates(state, now)) is not None:
+        return Record(failure)
     if (without_masks := _decide_lost_masks(state, away, now)) is not None:
         return without_masks
     # In the step MASK the sites train and send their updates, as in a round without secure aggregation.
@@ -279,8 +288,52 @@ def _decide_masking_step(state: JobState, masking: Masking, away: Mapping[str, f
     """Close a step of secure aggregation by the same rule as a round."""
     posted = {site: post.at for site, post in masking.posts.get(masking.step, {}).items()}
     verdict = close_round(_delivery(state, posted, away), state.plan.rounds, masking.opened_at, now)
-    closed = events.MaskingStepClosed(at=now, step=masking.step)
+    closed = events.MaskingStepClosed(at=now, step=masking.step, rules=_common_rules(masking))
     return _act_on(verdict, closed, state)
+
+
+def _common_rules(masking: Masking) -> events.MaskingRules:
+    """Return the newest rules that all gateways of the round can follow."""
+    for post in masking.received(Step.ADVERTISE_KEYS).values():
+        try:
+            encoding = pb.MaskingKeys.FromString(post).encoding
+        except DecodeError:
+            continue  # the other gateways name the sender
+        if encoding < Step.ADAPTIVE:
+            return events.MaskingRules.OWN_SHARES
+    return events.MASKING_RULES
+
+
+def _lacks_sound_updates(state: JobState, now: float) -> events.JobFailed | None:
+    """Return the job's failure if so many masked updates were refused that the others' sum would not hide them."""
+    if state.masking is None or not (refused := state.masking.refused):
+        return None
+    quorum = state.plan.rounds.quorum
+    if len(set(state.expected_sites) - refused) >= quorum:
+        return None
+    message = (
+        f"the update of {', '.join(sorted(refused))} in round {state.round} is absurdly long, and secure aggregation "
+        f"needs {quorum} sound ones; ask the hospital to check its trainer's log, its scans' intensities and its GPU"
+    )
+    return events.JobFailed(at=now, reason=Reason.QUORUM_LOST, message=message[:1024])
+
+
+def _before_unmasking(state: JobState, now: float) -> events.UpdatesRefused | events.MaskingRepeated | None:
+    """Return what must happen before the masked updates of a complete round are summed; None if nothing must."""
+    updates = [state.arrivals[site] for site in sorted(state.arrivals)]
+    if state.model_norm is not None:
+        sizes = {name: site.cases.validation for name, site in state.sites.items() if site.cases}
+        if refused := refuse_masked(updates, sizes, state.conducts, state.plan, state.model_norm):
+            return events.UpdatesRefused(at=now, round=state.round, measures=refused)
+
+    missing_bits: dict[str, int] = {}
+    for update in updates:
+        asked = update.masking.missing_bits if update.masking else {}
+        for name, bits in asked.items():
+            missing_bits[name] = max(bits, missing_bits.get(name, 0))
+    if missing_bits:
+        return events.MaskingRepeated(at=now, round=state.round, missing_bits=missing_bits)
+    return None
 
 
 def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
@@ -319,6 +372,8 @@ def _decide_round(
     arrived = {site: update.at for site, update in state.arrivals.items()}
     counts_from = round_counts_from(state, away, advanced)
     verdict = close_round(_delivery(state, arrived, away), state.plan.rounds, counts_from, now)
+    if isinstance(verdict, Proceed) and state.masking is not None and (event := _before_unmasking(state, now)):
+        return Record(event)
     closed = events.RoundClosed(
         at=now,
         round=state.round,

@@ -52,6 +52,14 @@ class Release(Record):
     filter_seconds: float
 
 
+class MaskingReport(Record):
+    """What a gateway has sent with a masked update; `federation.proto` describes the fields."""
+
+    weight: bytes
+    norm: float | None = None
+    missing_bits: Mapping[str, int] = Field({}, exclude_if=lambda value: not value)
+
+
 class Model(Record):
     """A global model: `round` rounds are aggregated into it; `digest` is the SHA-256 of its file."""
 
@@ -105,6 +113,8 @@ class MaskingRules(IntEnum):
     """Biases have wider ranges."""
     OWN_SHARES = 4
     """Each site gets only the key shares that are encrypted for it."""
+    ADAPTIVE = 5
+    """The sites use the adaptive encoding. A round with a gateway that lacks it has the rules before."""
 
 
 class SelectionRules(IntEnum):
@@ -194,6 +204,23 @@ class MaskingStepClosed(Event):
     rules: MaskingRules = MASKING_RULES
 
 
+class MaskingRepeated(Event):
+    """An update does not fit its ranges, so the sites that have sent one mask it again, with fresh keys."""
+
+    kind: Literal["MaskingRepeated"] = "MaskingRepeated"
+    round: int
+    missing_bits: Mapping[str, int]
+    """By how many bits the range of each of these tensors grows."""
+
+
+class UpdatesRefused(Event):
+    """Masked updates are absurdly long, so their sites are left out of the round before its sum is unmasked."""
+
+    kind: Literal["UpdatesRefused"] = "UpdatesRefused"
+    round: int
+    measures: Mapping[str, Measure]
+
+
 class UpdateArrived(Event):
     """A site's update is complete, checked and durable."""
 
@@ -208,6 +235,8 @@ class UpdateArrived(Event):
     """The masked number of training cases, which replaces `samples` with secure aggregation."""
     masked_weight: int = Field(0, exclude_if=lambda value: not value)
     """The masked weight, if the plan's weights are a power of the cases."""
+    masking: MaskingReport | None = Field(None, exclude_if=lambda value: value is None)
+    """Replaces both in the adaptive encoding."""
     report: Report
     release: Release | None
     submit_seconds: float
@@ -243,6 +272,10 @@ class ModelMade(Event):
     """Whether this model is final unless a score selects one."""
     rules: SelectionRules = SELECTION_RULES
     """The rules by which models are compared from now on."""
+    norm: float | None = Field(None, exclude_if=lambda value: value is None)
+    """With secure aggregation, the L2 norm of the model's trained weights, against which updates are screened."""
+    total_weight: float = Field(0.0, exclude_if=lambda value: not value)
+    """With secure aggregation, the sum of the sites' weights, which sets the next round's ranges."""
 
 
 class BudgetsSpent(Event):
@@ -330,6 +363,8 @@ AnyEvent = (
     | TrainingStarted
     | MaskingPosted
     | MaskingStepClosed
+    | MaskingRepeated
+    | UpdatesRefused
     | UpdateArrived
     | RoundClosed
     | ModelMade

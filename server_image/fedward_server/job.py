@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from fedward_protocol.classifier import fallback_round
+from fedward_protocol.normalisation import norm_of
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, TensorFile
@@ -25,6 +26,7 @@ from fedward_server.journal import Journal
 from fedward_server.messages import model_ref
 from fedward_server.metrics import Metrics
 from fedward_server.models import Models
+from fedward_server.screening import trained_tensors
 from fedward_server.state import JobState, Step
 from fedward_server.transitions import apply
 from fedward_server.uploads import Uploads
@@ -71,7 +73,7 @@ class Job:
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
         self._aliases: Sequence[str] | None = None
-        self._exponents: tuple[tuple[int, events.MaskingRules] | None, Sequence[int]] = (None, ())
+        self._exponents: tuple[tuple[int, int, int, events.MaskingRules] | None, Sequence[int]] = (None, ())
 
     @property
     def plan(self) -> Plan:
@@ -107,7 +109,7 @@ class Job:
         model = self.state.latest
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
-        key = (model.round, masking.rules)
+        key = (self.state.attempt, model.round, masking.repeat, masking.rules)
         if self._exponents[0] != key:
             path = self.models.path(model.round)
             ranges = await asyncio.to_thread(lambda: masking.exponents(TensorFile(path), self.plan))
@@ -182,6 +184,8 @@ class Job:
         match self._decide(self.state, now):
             case Record():
                 await self.record(self._decide_event)
+                if self.state.renews_masks:
+                    await asyncio.to_thread(self._delete_unneeded, self.state)
                 return _AT_ONCE
             case Aggregate(closed):
                 await self._aggregate(closed)
@@ -210,8 +214,16 @@ class Job:
         if not await asyncio.to_thread(initial.is_file):
             return False
         model = await asyncio.to_thread(self.models.adopt, initial)
-        await self.record(lambda _, now: events.ModelMade(at=now, model=model, seconds=0.0, shares={}))
+        norm = await asyncio.to_thread(self._norm_for_screening, model.round)
+        await self.record(lambda _, now: events.ModelMade(at=now, model=model, seconds=0.0, shares={}, norm=norm))
         return True
+
+    def _norm_for_screening(self, round_number: int) -> float | None:
+        """Return a model's norm if masked updates are screened against it, which `decide` does without any file."""
+        if not self.plan.aggregation.is_secure:
+            return None
+        model = TensorFile(self.models.path(round_number))
+        return norm_of(model, model.layout, trained_tensors(model.layout, self.plan))
 
     async def _aggregate(self, closed: events.RoundClosed) -> None:
         """Make and record the model of a closed round, and only then delete the round's updates."""
@@ -223,10 +235,13 @@ class Job:
         # A thread, because a large model takes seconds and heartbeats must be answered.
         made = await asyncio.to_thread(self._make_model, self.state, closed.round, updates)
         model = events.Model(round=closed.round, digest=made.model.digest, nbytes=made.model.nbytes)
+        norm = await asyncio.to_thread(self._norm_for_screening, closed.round)
         seconds = self.clock.now() - started
         event = partial(events.ModelMade, model=model, seconds=seconds, shares=made.shares, measures=made.measures)
         is_fallback = closed.round == fallback_round(self.plan)
-        await self.record(lambda _, now: event(at=now, is_fallback=is_fallback))
+        await self.record(
+            lambda _, now: event(at=now, is_fallback=is_fallback, norm=norm, total_weight=made.total_weight)
+        )
         for site, measure in made.measures.items():
             if measure.is_refused:
                 log.warning("update refused", extra={"site": site, "round": closed.round, "norm": measure.norm})

@@ -9,12 +9,14 @@ from typing import cast
 
 from google.protobuf.message import DecodeError
 
+from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.privacy.required_filters import FILTERS_ADDED, added_filter_warning
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Connections
@@ -24,6 +26,8 @@ from fedward_server.state import JobState, Phase, Step
 
 MOST_FILTERS = 64
 _DIGEST_NBYTES = 32
+_MAX_MISSING_BITS = 256
+"""More than any float32 can need, at any weight."""
 _AWAITED = {
     Phase.TRAINING: "the other sites' updates",
     Phase.AGGREGATING: "the next model",
@@ -142,6 +146,29 @@ def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None
     Summaries.read(header.report.summaries).check(header.report.metrics)
 
 
+def check_masking_report(header: pb.UpdateHeader, state: JobState, model: Layout) -> None:
+    """Check what a gateway sends with an update in the adaptive encoding, and that no other update has it.
+
+    Raises:
+        RefusedError: MALFORMED.
+    """
+    is_adaptive = state.masking is not None and state.masking.is_adaptive
+    if header.HasField("masking") != is_adaptive:
+        raise RefusedError(Reason.MALFORMED, "the update is not masked in the round's encoding")
+    if not is_adaptive:
+        return
+    report = header.masking
+    if not 0 <= report.norm < math.inf:
+        raise RefusedError(Reason.MALFORMED, f"a norm of {report.norm}")
+    if not report.missing_bits and len(report.weight) != secagg.WEIGHT_NBYTES:
+        raise RefusedError(Reason.MALFORMED, f"a masked weight of {len(report.weight)} bytes")
+    if report.missing_bits and report.repeat >= secagg.MAX_REPEATS:
+        raise RefusedError(Reason.MALFORMED, "the round's masking cannot be repeated any more")
+    for name, bits in report.missing_bits.items():
+        if name not in model.offsets or not 0 < bits <= _MAX_MISSING_BITS:
+            raise RefusedError(Reason.MALFORMED, f"{bits} more bits for the range of {name[:80]!r}")
+
+
 def check_round(header: pb.UpdateHeader, state: JobState) -> None:
     """Check that the round still waits for this site's update; this may change while chunks are received.
 
@@ -156,6 +183,8 @@ def check_round(header: pb.UpdateHeader, state: JobState) -> None:
         raise RefusedError(Reason.WRONG_ROUND, f"it is for round {header.round}, the job is at {state.round}")
     if header.round < state.round or state.phase is not Phase.TRAINING:
         raise RefusedError(Reason.ROUND_CLOSED, f"round {header.round}")
+    if state.masking is not None and header.masking.repeat != state.masking.repeat:
+        raise RefusedError(Reason.ROUND_CLOSED, "the round's masking has begun again")
     if header.site in state.arrivals:
         raise RefusedError(Reason.ALREADY_SUBMITTED, f"round {header.round}")
 
@@ -189,6 +218,14 @@ def _summaries_message(stored: bytes) -> pb.Summaries | None:
 def read_release(header: pb.UpdateHeader) -> events.Release | None:
     """Return the gateway's report of how it filtered the update; None if the header has none."""
     return events.Release.model_validate(header.release, from_attributes=True) if header.HasField("release") else None
+
+
+def read_masking_report(header: pb.UpdateHeader) -> events.MaskingReport | None:
+    if not header.HasField("masking"):
+        return None
+    report = header.masking
+    norm = report.norm if report.HasField("norm") else None
+    return events.MaskingReport(weight=report.weight, norm=norm, missing_bits=dict(report.missing_bits))
 
 
 def model_ref(model: events.Model) -> pb.ModelRef:
@@ -246,8 +283,9 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
     latest, best = selection.latest, selection.chosen
     why = _AWAITED.get(state.phase, "the other sites")
     match state.phase:
-        case Phase.TRAINING if site not in state.round_sites:
-            why = "the next round"
+        case Phase.TRAINING if site not in state.round_sites or state.renews_masks:
+            # Once its gateway has the new masks, a trainer gets its task again, and submits its stored update.
+            why = "new masks" if site in state.round_sites else "the next round"
         case Phase.TRAINING if latest is not None and site not in state.arrivals:
             train = pb.Train(
                 round=state.round,
@@ -289,10 +327,11 @@ def masking_step(
         # A gateway checks that its own post is unchanged.
         posts = {sender: post if sender == site else _share_for(site, post) for sender, post in posts.items()}
     open_step = cast("pb.MaskingStep.Step.ValueType", masking.step)
-    step = pb.MaskingStep(round=state.round, step=open_step, posts=posts)
+    step = pb.MaskingStep(round=state.round, step=open_step, posts=posts, repeat=masking.repeat)
     if masking.step == Step.MASK:
         step.exponents.extend(exponents)
         step.aliases.extend(aliases)
+        step.encoding = Step.ADAPTIVE if masking.is_adaptive else Step.FIXED
     return pb.HubMessage(masking=step)
 
 

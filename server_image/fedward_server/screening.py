@@ -1,6 +1,7 @@
 """Measure the length and direction of single updates, refuse absurd ones, and name sites with unusual ones.
 
-This finds faults, not attacks: a site reports its own cases and steps. With secure aggregation nothing is measured.
+This finds faults, not attacks: a site reports its own cases and steps. Of a masked update only a rounded length is
+known, which is enough to refuse an absurd one.
 """
 
 from __future__ import annotations
@@ -81,6 +82,26 @@ def screen(
     if left < plan.aggregation.fewest_updates:  # a robust rule needs them all, and withstands the absurd ones
         return {site: _kept(each) for site, each in measures.items()}
     return measures
+
+
+def refuse_masked(
+    updates: Sequence[UpdateArrived],
+    sizes: Mapping[str, int],
+    conducts: Mapping[str, Conduct],
+    plan: Plan,
+    model_norm: float,
+) -> dict[str, Measure]:
+    """Return the sites whose masked updates are absurdly long, judged by the norms that their gateways report.
+
+    Masks hide a site's steps and training cases, so `sizes` stands in for them: each site's validation cases.
+    """
+    stated = [
+        update.model_copy(update={"norm": update.masking.norm, "samples": sizes.get(update.site, 0)})
+        for update in updates
+        if update.masking is not None
+    ]
+    measures = screen(stated, conducts, plan, lambda: model_norm)
+    return {site: measure for site, measure in sorted(measures.items()) if measure.is_refused}
 
 
 def _kept(measure: Measure) -> Measure:

@@ -13,7 +13,7 @@ from fedward_protocol.members import Members
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
-from fedward_protocol.secure_aggregation import exponents
+from fedward_protocol.secure_aggregation import exponents, headroom_for_sum
 from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -114,12 +114,35 @@ class Masking:
     """The sites' answers, by step and then by site."""
     rules: events.MaskingRules = events.MASKING_RULES
     """The rules of the event that has opened the step in which the sites mask their updates."""
+    last_total_weight: float = 0.0
+    repeat: int = 0
+    """How often the round's masking has begun again."""
+    added_bits: Mapping[str, int] = field(default_factory=dict)
+    """By how many bits the repeats have widened the ranges of some tensors."""
+    refused: frozenset[str] = frozenset()
+    """The sites whose updates were absurdly long."""
+    absent: frozenset[str] = frozenset()
+    """The sites that had sent no update when the masking began again. They could need yet another repeat."""
+
+    @property
+    def is_adaptive(self) -> bool:
+        return self.rules >= events.MaskingRules.ADAPTIVE
+
+    @property
+    def renews_masks(self) -> bool:
+        """Whether the sites have their updates, and still agree on the fresh masks for them."""
+        return self.repeat > 0 and self.step < Step.MASK
 
     def exponents(self, model: TensorFile, plan: Plan) -> list[int]:
         """Return the fixed-point ranges that the sites receive."""
         has_fine_ranges = self.rules >= events.MaskingRules.FINE_RANGES
         has_wide_biases = self.rules >= events.MaskingRules.WIDE_BIASES
-        return exponents(model, plan, has_fine_ranges=has_fine_ranges, has_wide_biases=has_wide_biases)
+        ranges = exponents(model, plan, has_fine_ranges=has_fine_ranges, has_wide_biases=has_wide_biases)
+        if not self.is_adaptive:
+            return ranges
+        headroom = headroom_for_sum(plan, self.last_total_weight)
+        names = (spec.name for spec in model.layout.encoded("fp32").specs)
+        return [bits + headroom + self.added_bits.get(name, 0) for name, bits in zip(names, ranges, strict=True)]
 
     def received(self, step: int) -> dict[str, bytes]:
         """Return the message that each site has sent in a step of the secure aggregation, by site."""
@@ -136,6 +159,14 @@ class Masking:
         if opened.step != Step.MASK:
             return opened
         return replace(opened, rules=closed.rules)
+
+    def repeated(self, event: events.MaskingRepeated, absent: frozenset[str]) -> Masking:
+        """Return a copy of this state in which the first step is open again, for wider ranges."""
+        added_bits = dict(self.added_bits)
+        for name, bits in event.missing_bits.items():
+            added_bits[name] = added_bits.get(name, 0) + bits
+        begun = replace(self, opened_at=event.at, step=Step.ADVERTISE_KEYS, posts={})
+        return replace(begun, repeat=self.repeat + 1, added_bits=added_bits, absent=absent)
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,7 +219,7 @@ class JobState:
     """Each site's latest check of its labels."""
     label_verdicts: Mapping[str, LabelJudgement] = field(default_factory=dict)
     conducts: Mapping[str, Conduct] = field(default_factory=dict)
-    """Each site's history of refused, opposed or overly long updates; empty with secure aggregation."""
+    """Each site's history of refused, opposed or overly long updates. Masks allow only refusals."""
     members: Members | None = None
     """Which certificates of sites are valid; None, which accepts all, in a run without a hub."""
     held_out: Mapping[str, Evidence] = field(default_factory=dict)
@@ -211,6 +242,9 @@ class JobState:
     """The models that can become final. The fields about the best model are derived from it."""
     validated_round: int | None = None
     """The round of the last model that any site has scored."""
+    model_norm: float | None = None
+    total_weight: float = 0.0
+    """With secure aggregation, these two are those that were recorded with the latest model."""
 
     @property
     def best_sites(self) -> ModelSites:
@@ -263,13 +297,16 @@ class JobState:
     def round_sites(self) -> tuple[str, ...]:
         """The sites in the open round; with secure aggregation, only those that answered the previous step."""
         masking = self.masking
-        if masking is None or masking.step == Step.ADVERTISE_KEYS:
+        if masking is None:
             return self.expected_sites
+        left_out = masking.refused | masking.absent
+        if masking.step == Step.ADVERTISE_KEYS:
+            return tuple(site for site in self.expected_sites if site not in left_out)
         if masking.step == Step.CHECK_CONSISTENCY and self.closed is not None:
             # The previous step is answered with the masked update, and not with a post.
             return tuple(site for site in self.expected_sites if site in self.closed.counted)
         answered = masking.posts.get(masking.step - 1, ())
-        return tuple(site for site in self.expected_sites if site in answered)
+        return tuple(site for site in self.expected_sites if site in answered and site not in left_out)
 
     @property
     def untested_sites(self) -> tuple[str, ...]:
@@ -308,6 +345,11 @@ class JobState:
         return len(self.masking.posts.get(Step.UNMASK, ())) >= self.plan.rounds.quorum
 
     @property
+    def renews_masks(self) -> bool:
+        """Whether the open round's masked updates are void, and the new masks are not agreed yet."""
+        return self.masking is not None and self.masking.renews_masks
+
+    @property
     def failed_sites(self) -> Mapping[str, float]:
         """Sites that reported a failure, and when."""
         return {name: site.failure.at for name, site in self.sites.items() if site.failure is not None}
@@ -343,6 +385,6 @@ class JobState:
     def kept_rounds(self) -> frozenset[tuple[int, int]]:
         """The (attempt, round) pairs whose update files are needed: the open round, or the one being aggregated."""
         rounds = {(update.attempt, update.round) for update in self.arrivals.values()}
-        if self.phase is Phase.TRAINING:
+        if self.phase is Phase.TRAINING and not self.renews_masks:
             rounds.add((self.attempt, self.round))  # its uploads may be under way
         return frozenset(rounds)

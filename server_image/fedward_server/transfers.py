@@ -32,9 +32,11 @@ from fedward_server.messages import (
     check_certificate,
     check_header,
     check_job,
+    check_masking_report,
     check_round,
     check_site,
     is_acknowledged,
+    read_masking_report,
     read_release,
     read_report,
 )
@@ -163,6 +165,7 @@ class Transfers:
             check_job(header.job, job.state)
             if not is_acknowledged(header, job.state):
                 check_header(header, job.state, largest_update_nbytes(job.layout, job.plan.transport.encoding))
+                check_masking_report(header, job.state, job.layout)
                 async with self._uploads.take() as slot:
                     upload = await asyncio.to_thread(self._open_upload, header)
                     yield pb.UpdateReply(resume_from=upload.offset)
@@ -267,6 +270,7 @@ def _arrived(
         samples=header.samples,
         masked_samples=header.masked_samples,
         masked_weight=header.masked_weight,
+        masking=read_masking_report(header),
         report=read_report(header.report),
         release=read_release(header),
         submit_seconds=now - started,

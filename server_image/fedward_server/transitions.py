@@ -71,6 +71,10 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
             return replace(state, masking=state.masking and state.masking.add(event))
         case events.MaskingStepClosed():
             return replace(state, masking=state.masking and state.masking.after(event))
+        case events.MaskingRepeated():
+            return _repeat_masking(state, event)
+        case events.UpdatesRefused():
+            return _refuse_updates(state, event)
         case events.UpdateArrived():
             return _take_update(state, event)
         case events.RoundClosed():
@@ -100,8 +104,33 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
 def _start_masking(state: JobState) -> JobState:
     """Start the secure aggregation of a round that has just opened."""
     if state.plan.aggregation.is_secure and state.phase is Phase.TRAINING:
-        return replace(state, masking=Masking(state.opened_at))
+        return replace(state, masking=Masking(state.opened_at, last_total_weight=state.total_weight))
     return replace(state, masking=None)
+
+
+def _repeat_masking(state: JobState, event: events.MaskingRepeated) -> JobState:
+    """Drop the open round's masked updates, and begin its masking again with the sites that have sent them."""
+    assert state.masking is not None, "only a masked round is repeated"
+    absent = frozenset(state.plan.sites - state.arrivals.keys())
+    sites = dict(state.sites)
+    for name in state.arrivals:
+        # Two requests for wider ranges have the same empty file, and the second must not count as a retry.
+        sites[name] = replace(sites[name], receipt=None)
+    return replace(state, sites=sites, arrivals={}, masking=state.masking.repeated(event, absent))
+
+
+def _refuse_updates(state: JobState, event: events.UpdatesRefused) -> JobState:
+    assert state.masking is not None, "plain updates are screened when they are aggregated"
+    masking = replace(state.masking, refused=state.masking.refused.union(event.measures))
+    arrivals = {site: update for site, update in state.arrivals.items() if site not in event.measures}
+    return _with_measures(replace(state, masking=masking, arrivals=arrivals), event.round, event.measures)
+
+
+def _with_measures(state: JobState, round_number: int, measures: Mapping[str, events.Measure]) -> JobState:
+    conducts = dict(state.conducts)
+    for name, measure in measures.items():
+        conducts[name] = conducts.get(name, Conduct()).after(round_number, measure, state.plan)
+    return replace(state, conducts=conducts)
 
 
 def _with_site(state: JobState, name: str, site: Site) -> JobState:
@@ -251,6 +280,7 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
 
     selection = state.selection.with_model(event, counted, state.plan, state.dismissed_sites)
     state = _with_selection(replace(state, latest=event.model, previous=state.latest), selection)
+    state = replace(state, model_norm=event.norm, total_weight=event.total_weight)
     if selection.best is None:
         state = replace(state, best_thresholds={}, held_out={})
     if event.model.round == 0:
@@ -268,13 +298,15 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
 def _with_contributions(state: JobState, made: events.ModelMade, counted: Collection[str]) -> JobState:
     """Record each counted site's share in a new model, and how its update compared with the others."""
     sites = dict(state.sites)
+    measures = dict(made.measures)
     for name in counted:
         part = Part(state.arrivals[name], made.shares.get(name, 0.0), state.opened_at, made.measures.get(name))
         sites[name] = replace(sites[name], part=part)
-    conducts = dict(state.conducts)
-    for name, measure in made.measures.items():
-        conducts[name] = conducts.get(name, Conduct()).after(made.model.round, measure, state.plan)
-    return replace(state, sites=sites, conducts=conducts)
+        masked = part.update.masking
+        if masked is not None and masked.norm is not None:
+            # It is too coarse for any finding, and only serves as the site's usual length.
+            measures[name] = events.Measure(norm=masked.norm)
+    return _with_measures(replace(state, sites=sites), made.model.round, measures)
 
 
 def _time_round(state: JobState, closed: events.RoundClosed, now: float) -> JobState:

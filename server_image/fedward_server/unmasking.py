@@ -50,29 +50,42 @@ class UnmaskedMean:
         self._aliases = unsent_aliases(model.layout, plan.model)
         self._files = [open_update(path, model.layout, "fp32") for _, path in arrived]
         ranges = masking.exponents(model, plan)
-        self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges)
+        self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges, is_adaptive=masking.is_adaptive)
         first = arrived[0][0]
-        context = secagg.round_context(plan, first.attempt, first.round)
-        shared = secagg.update_context(context, digest, ranges)
+        context = secagg.round_context(plan, first.attempt, first.round, masking.repeat)
+        shared = secagg.update_context(context, digest, ranges, is_adaptive=masking.is_adaptive)
         try:
             self._masks = _masks_of_sum(plan, masking, {update.site for update, _ in arrived}, context, shared)
         except (ValueError, KeyError) as error:
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"a site posted wrong shares: {error}") from error
-        samples = self._sum_of([update.masked_samples for update, _ in arrived], 0)
-        if not 0 < samples <= secagg.weight_cap(plan) * len(arrived):
+        updates = [update for update, _ in arrived]
+        if masking.is_adaptive:
+            weight = secagg.sum_weights((each.masking.weight for each in updates if each.masking), self._masks)
+        else:
+            weight = self._fixed_weight(plan, updates)
+        if weight is None:
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, "the masks do not cancel out")
-        self._weight = float(samples)
+        self.weight = weight
+        """The sum of the sites' weights."""
+
+    def _fixed_weight(self, plan: Plan, updates: Sequence[events.UpdateArrived]) -> float | None:
+        """Return the sum of the weights in the fixed encoding; None if the masks do not cancel out."""
+        samples = self._sum_of([update.masked_samples for update in updates], 0)
+        if not 0 < samples <= secagg.weight_cap(plan) * len(updates):
+            return None
+        weight = float(samples)
         if self._numbers.weight_word is not None:
-            total = self._sum_of([update.masked_weight for update, _ in arrived], self._numbers.weight_word)
-            self._weight = self._numbers.decode_weight(total)
+            total = self._sum_of([update.masked_weight for update in updates], self._numbers.weight_word)
+            weight = self._numbers.decode_weight(total)
         # A begun job goes on if its large sites miss a round.
-        least_share = _MIN_SHARE_IN_USE if first.round == 1 else 0
-        if self._numbers.share_in_use(self._weight) <= least_share:
+        least_share = _MIN_SHARE_IN_USE if updates[0].round == 1 else 0
+        if self._numbers.share_in_use(weight) <= least_share:
             detail = (
                 f"the sites have far fewer cases than the cap of {secagg.weight_cap(plan)}, so rounding would spoil "
                 "their sum; start a new job whose training.weightCap is about the largest site's number of cases"
             )
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
+        return weight
 
     def _sum_of(self, masked: Sequence[int], index: int) -> int:
         """Return the unmasked sum of one word of each site, which has this index in their vectors."""
@@ -87,11 +100,11 @@ class UnmaskedMean:
         for file in self._files:
             total += file.read(name, start, stop).view(np.uint32)
         secagg.apply_masks(self._masks, total, self._numbers.word(name, start))
-        mean = self._numbers.decode(name, total, self._weight)
+        mean = self._numbers.decode(name, total, self.weight)
         if is_variance(name):
             # Rounding must not take a variance of nearly zero below it, where batch normalisation gives NaN.
             lowest = -self._model.read(name, start, stop)
-            largest_error = self._numbers.decode(name, secagg.word(len(self._files)), self._weight)
+            largest_error = self._numbers.decode(name, secagg.word(len(self._files)), self.weight)
             np.maximum(mean, lowest, out=mean, where=mean > lowest - largest_error)
         return mean
 

@@ -199,9 +199,9 @@ def _unmask(update: Path, colluding: Sequence[str]) -> Weights:
     for site in colluding:  # its mask with a cancels out a's mask with it
         (state,) = (update.parent / site).rglob("1-1.json")
         private = bytes.fromhex(json.loads(state.read_bytes())["mask_key"])
-        masks += secagg.pairwise(site, private, public, secagg.update_context(context, b"", ranges))
+        masks += secagg.pairwise(site, private, public, secagg.update_context(context, b"", ranges, is_adaptive=False))
     masked = TensorFile(update)
-    numbers = secagg.FixedPoint(plan, masked.layout, ranges)
+    numbers = secagg.FixedPoint(plan, masked.layout, ranges, is_adaptive=False)
     words = {name: np.array(masked.read(name)).view(np.uint32) for name in good_model()}
     for name in words:
         secagg.apply_masks(masks, words[name], numbers.word(name, 0))

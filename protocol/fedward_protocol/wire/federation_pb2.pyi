@@ -2052,6 +2052,7 @@ class UpdateHeader(_message.Message):
     DELTA_FIELD_NUMBER: _builtins.int
     MASKED_SAMPLES_FIELD_NUMBER: _builtins.int
     MASKED_WEIGHT_FIELD_NUMBER: _builtins.int
+    MASKING_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     round: _builtins.int
     digest: _builtins.bytes
@@ -2065,7 +2066,7 @@ class UpdateHeader(_message.Message):
     """Privacy loss of a patient in this job so far; from the trainer to its gateway, which does not pass it on."""
     delta: _builtins.float
     masked_samples: _builtins.int
-    """replaces `samples` with secure aggregation"""
+    """replaces `samples` with secure aggregation in the FIXED encoding"""
     masked_weight: _builtins.int
     """beside it, if the plan's weightExponent is not 1"""
     @_builtins.property
@@ -2075,6 +2076,10 @@ class UpdateHeader(_message.Message):
     @_builtins.property
     def release(self) -> Global___Release:
         """filled in by the gateway"""
+
+    @_builtins.property
+    def masking(self) -> Global___MaskingReport:
+        """replaces all three in the ADAPTIVE encoding; filled in by the gateway"""
 
     def __init__(
         self,
@@ -2092,14 +2097,73 @@ class UpdateHeader(_message.Message):
         delta: _builtins.float = ...,
         masked_samples: _builtins.int = ...,
         masked_weight: _builtins.int = ...,
+        masking: Global___MaskingReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "release", b"release", "report", b"report"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "masking", b"masking", "release", b"release", "report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "masked_samples", b"masked_samples", "masked_weight", b"masked_weight", "model_digest", b"model_digest", "nbytes", b"nbytes", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "masked_samples", b"masked_samples", "masked_weight", b"masked_weight", "masking", b"masking", "model_digest", b"model_digest", "nbytes", b"nbytes", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UpdateHeader: _TypeAlias = UpdateHeader  # noqa: Y015
+
+@_typing.final
+class MaskingReport(_message.Message):
+    """What the hub receives about a masked update besides its values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class MissingBitsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    REPEAT_FIELD_NUMBER: _builtins.int
+    WEIGHT_FIELD_NUMBER: _builtins.int
+    NORM_FIELD_NUMBER: _builtins.int
+    MISSING_BITS_FIELD_NUMBER: _builtins.int
+    repeat: _builtins.int
+    """as in MaskingStep"""
+    weight: _builtins.bytes
+    """the site's weight in the mean, masked"""
+    norm: _builtins.float
+    """The L2 norm of the trained weights' change, rounded to a power of two. Absent with shared noise."""
+    @_builtins.property
+    def missing_bits(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """By tensor, the bits that its range lacks, in steps of four. If there are any, `weight` and the update are empty."""
+
+    def __init__(
+        self,
+        *,
+        repeat: _builtins.int = ...,
+        weight: _builtins.bytes = ...,
+        norm: _builtins.float | None = ...,
+        missing_bits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_norm", b"_norm", "norm", b"norm"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_norm", b"_norm", "missing_bits", b"missing_bits", "norm", b"norm", "repeat", b"repeat", "weight", b"weight"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__norm: _TypeAlias = _typing.Literal["norm"]  # noqa: Y015
+    _WhichOneofArgType__norm: _TypeAlias = _typing.Literal["_norm", b"_norm"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__norm) -> _WhichOneofReturnType__norm | None: ...
+
+Global___MaskingReport: _TypeAlias = MaskingReport  # noqa: Y015
 
 @_typing.final
 class UpdateReport(_message.Message):
@@ -2282,6 +2346,9 @@ class MaskingStep(_message.Message):
     Secure aggregation of a round (Bonawitz et al., CCS 2017). In each step the gateways of the sites post something, and
     the aggregator sends the posts to all of them with the next step. In MASK, a site gets its own post whole, and of each
     other post only the share that is encrypted for it.
+
+    If an update does not fit its ranges, nothing is unmasked. The steps begin again with fresh keys and wider ranges, and
+    the trainers submit the same updates again.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -2317,6 +2384,23 @@ class MaskingStep(_message.Message):
     UNMASK: MaskingStep.Step.ValueType  # 5
     """post Shares: of the seeds of sites with an update, and the mask keys of the others"""
 
+    class _Encoding:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _EncodingEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[MaskingStep._Encoding.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        FIXED: MaskingStep._Encoding.ValueType  # 0
+        """the only one of release 0.12: values are scaled by the weights' cap, and must fit"""
+        ADAPTIVE: MaskingStep._Encoding.ValueType  # 1
+        """the ranges follow the sum of the weights, and a site can ask for wider ones"""
+
+    class Encoding(_Encoding, metaclass=_EncodingEnumTypeWrapper): ...
+    FIXED: MaskingStep.Encoding.ValueType  # 0
+    """the only one of release 0.12: values are scaled by the weights' cap, and must fit"""
+    ADAPTIVE: MaskingStep.Encoding.ValueType  # 1
+    """the ranges follow the sum of the weights, and a site can ask for wider ones"""
+
     @_typing.final
     class PostsEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
@@ -2342,8 +2426,14 @@ class MaskingStep(_message.Message):
     POSTS_FIELD_NUMBER: _builtins.int
     EXPONENTS_FIELD_NUMBER: _builtins.int
     ALIASES_FIELD_NUMBER: _builtins.int
+    REPEAT_FIELD_NUMBER: _builtins.int
+    ENCODING_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     step: Global___MaskingStep.Step.ValueType
+    repeat: _builtins.int
+    """how often this round's masking has begun again"""
+    encoding: Global___MaskingStep.Encoding.ValueType
+    """in MASK"""
     @_builtins.property
     def posts(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
         """of the previous step by site; in CHECK_CONSISTENCY the digests of the updates"""
@@ -2364,10 +2454,12 @@ class MaskingStep(_message.Message):
         posts: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         exponents: _abc.Iterable[_builtins.int] | None = ...,
         aliases: _abc.Iterable[_builtins.str] | None = ...,
+        repeat: _builtins.int = ...,
+        encoding: Global___MaskingStep.Encoding.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "exponents", b"exponents", "posts", b"posts", "round", b"round", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "encoding", b"encoding", "exponents", b"exponents", "posts", b"posts", "repeat", b"repeat", "round", b"round", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2407,6 +2499,7 @@ class MaskingKeys(_message.Message):
     SIGNING_KEY_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     SIGNATURE_FIELD_NUMBER: _builtins.int
+    ENCODING_FIELD_NUMBER: _builtins.int
     mask_key: _builtins.bytes
     """X25519; two of them give the mask that a pair of sites shares"""
     sharing_key: _builtins.bytes
@@ -2417,6 +2510,8 @@ class MaskingKeys(_message.Message):
     """the site's, PEM"""
     signature: _builtins.bytes
     """by the certificate's key, over job, round and the other keys"""
+    encoding: Global___MaskingStep.Encoding.ValueType
+    """the newest that the gateway can write"""
     def __init__(
         self,
         *,
@@ -2425,10 +2520,11 @@ class MaskingKeys(_message.Message):
         signing_key: _builtins.bytes = ...,
         certificate: _builtins.bytes = ...,
         signature: _builtins.bytes = ...,
+        encoding: Global___MaskingStep.Encoding.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "mask_key", b"mask_key", "sharing_key", b"sharing_key", "signature", b"signature", "signing_key", b"signing_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "encoding", b"encoding", "mask_key", b"mask_key", "sharing_key", b"sharing_key", "signature", b"signature", "signing_key", b"signing_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -16,7 +16,7 @@ def encoded(tmp_path):
     initial = {"norm.running_mean": 0, "norm.running_var": 1, "weight": 0.1}
     write_tensors(tmp_path / "model", {name: np.full(3, value, np.float32) for name, value in initial.items()})
     model, plan = TensorFile(tmp_path / "model"), make_plan()
-    numbers, samples = FixedPoint(plan, model.layout, exponents(model)), weight_cap(plan)
+    numbers, samples = FixedPoint(plan, model.layout, exponents(model), is_adaptive=True), weight_cap(plan)
     return lambda name, change: numbers.decode(name, numbers.encode(name, np.float32([change]), samples), samples)
 
 
@@ -38,7 +38,7 @@ def test_a_change_that_does_not_fit_is_refused_by_name(encoded, name, change):
 def test_a_small_variance_of_a_pretrained_encoder_survives_at_a_small_site(tmp_path):
     write_tensors(tmp_path / "model", {"bn.running_var": np.float32([0.1]), "bn.unit": np.float32([3])})
     model = TensorFile(tmp_path / "model")
-    numbers = FixedPoint(make_plan(), model.layout, exponents(model, has_fine_ranges=True))
+    numbers = FixedPoint(make_plan(), model.layout, exponents(model, has_fine_ranges=True), is_adaptive=True)
 
     words = numbers.encode("bn.running_var", np.float32([1e-5]), 20)
 
@@ -51,7 +51,7 @@ def test_the_weight_shares_its_mask_with_no_other_number(tmp_path):
     write_tensors(tmp_path / "model", {"bias": np.float32([1, 2, 3])})
     model = TensorFile(tmp_path / "model")
     plan = make_plan().model_copy(update={"aggregation": FedAvg(secure=True, weight_exponent=0.5)})
-    numbers = FixedPoint(plan, model.layout, exponents(model))
+    numbers = FixedPoint(plan, model.layout, exponents(model), is_adaptive=False)
 
     # Word 0 is the number of cases. If two numbers had the same word, subtracting them would cancel their masks.
     assert [numbers.word("bias", index) for index in range(3)] == [1, 2, 3]

@@ -54,16 +54,21 @@ class Site(SiteClient):
         path = self.bench.folder / f"{self.name}.safetensors"
         path.write_bytes(update(self.bench.folder, value))
         plain = TensorFile(path)
-        header = pb.UpdateHeader(job=REF, round=train.round, samples=samples, model_digest=train.model.digest)
-        masked = self.masking.mask(self.token, self.bench.plan, header, plain, plain.layout)
+        masked = self.masking.mask(self.token, self.bench.plan, self._own_header(train, samples), plain, plain.layout)
         encode_update(path, masked, plain.layout, "fp32")
         data = path.read_bytes()
-        return self.header(train, data, samples=0, masked_samples=masked.samples), data
+        report = masked.report and masked.report.message()
+        return self.header(train, data, samples=0, masked_samples=masked.samples, masking=report), data
+
+    def _own_header(self, train, samples):
+        header = pb.UpdateHeader(job=REF, round=train.round, samples=samples, model_digest=train.model.digest)
+        header.masking.repeat = self.masking.repeat(self.token, train.round)
+        return header
 
     async def submit_masked(self, value, samples):
         return await self.submit(*await self.masked(value, samples))
 
-    async def submit_filtered(self, train, tensors, *, packs):
+    async def submit_filtered(self, train, tensors, *, packs=True, samples=100):
         """Pass an update through the gateway's filters and masks, submit it, and return its bytes."""
         await self.masking.wait(self.token, train.round)
         plain, raw, out = (self.bench.folder / f"{self.name}.{ending}" for ending in ("plain", "raw", "out"))
@@ -71,9 +76,11 @@ class Site(SiteClient):
         source = TensorFile(plain)
         with raw.open("wb") as file:
             write_update(file, source, source.layout, "fp32", packs=packs)
-        header = pb.UpdateHeader(job=REF, round=train.round, samples=100, model_digest=train.model.digest)
-        mask = partial(self.masking.mask, self.token, self.bench.plan, header)
-        filter_update(raw, source.layout, (), "fp32", out, bytes(32), mask)
+        mask = partial(self.masking.mask, self.token, self.bench.plan, self._own_header(train, samples))
+        release = filter_update(raw, source.layout, (), "fp32", out, bytes(32), mask)
         data = out.read_bytes()
-        await self.submit(self.header(train, data, samples=0, masked_samples=mask(source, source.layout).samples), data)
+        report = release.masking and release.masking.message()
+        await self.submit(
+            self.header(train, data, samples=0, masked_samples=release.masked_samples, masking=report), data
+        )
         return len(data)

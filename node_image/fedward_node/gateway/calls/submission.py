@@ -14,11 +14,11 @@ import math
 import tempfile
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from shutil import rmtree
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import grpc
 from pydantic import TypeAdapter
@@ -234,9 +234,24 @@ class Submissions:
         return await self._submit_once(submission, description)
 
     async def _submit_masked(self, submission: _Submission) -> pb.UpdateReply:
-        # Two updates under the same masks would reveal their difference. A round therefore has one description,
-        # whatever the trainer submits later.
-        return await self._submit_once(submission, self._description(submission, "masked"))
+        # Two updates under the same masks would reveal their difference. Each set of masks therefore has one
+        # description, whatever the trainer submits later.
+        header = submission.header
+        if repeat := self._masking.repeat(submission.token, header.round):
+            header.masking.repeat = repeat
+        return await self._submit_once(submission, self._masked_description(submission, repeat))
+
+    def _masked_description(self, submission: _Submission, repeat: int) -> Path:
+        return self._description(submission, f"masked-{repeat}" if repeat else "masked")
+
+    def _with_first_charge(self, submission: _Submission, release: Release) -> Release:
+        """Link a masked update to an earlier masking of the same noisy values, which the ledger charges only once."""
+        noise_id = derive_key(self._release_key(submission), "noise id").hex()
+        for repeat in range(submission.header.masking.repeat):
+            earlier = _read_release(self._masked_description(submission, repeat))
+            if earlier is not None and earlier.noise_id == noise_id:
+                return replace(release, noise_id=noise_id, charged_as=earlier.digest)
+        return replace(release, noise_id=noise_id)
 
     async def _submit_once(self, submission: _Submission, description: Path) -> pb.UpdateReply:
         """Filter an update and send it to the hub, reusing the results of an earlier try.
@@ -327,7 +342,7 @@ class Submissions:
             token,
             header.round,
             digest=header.digest.hex(),
-            released=release.digest,
+            released=release.charged_as or release.digest,
             cost=release.cost,
             loss=submission.loss,
             round_cost=gaussian,
@@ -381,6 +396,7 @@ class Submissions:
             reported_spent_delta=reported_delta,
             mu_squared=gaussian,
             masked_with=self._masking.peers(token, header.round) if plan.aggregation.is_secure else None,
+            **_masking_facts(release),
             **_noise_facts(plan),
         )
         _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": release.filters})
@@ -482,7 +498,9 @@ class Submissions:
                 release = filter_update(
                     raw, layout, submission.filters, submission.encoding, draft, key, mask, submission.plan.model
                 )
-                if before and (before.digest, before.masked_samples) != (release.digest, release.masked_samples):
+                if mask:
+                    release = self._with_first_charge(submission, release)
+                if before and _masked_parts(before) != _masked_parts(release):
                     detail = "the masked update is damaged, and the trainer has another one now"
                     raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
                 draft.replace(_update_file(description, release))
@@ -538,10 +556,30 @@ def _noise_facts(plan: Plan) -> dict[str, float]:
     return {"colluding_sites": shared.colluding_sites, "job_epsilon_alone": shared_noise.epsilon_alone(plan)}
 
 
+def _masking_facts(release: Release) -> dict[str, Any]:
+    """Return the audit fields for what leaves with a masked update besides its values."""
+    report = release.masking
+    if report is None:
+        return {}
+    facts = {
+        "rounded_norm": report.norm,
+        "missing_bits": report.missing_bits,
+        "repeat": report.repeat,
+        "charged_as": release.charged_as,
+    }
+    return {name: value for name, value in facts.items() if value}
+
+
+def _masked_parts(release: Release) -> tuple[object, ...]:
+    return release.digest, release.masked_samples, release.masking
+
+
 def _hide_number_of_cases(header: pb.UpdateHeader, release: Release) -> None:
     """Replace a site's number of cases by its masked value, and remove what would reveal the number."""
     header.masked_samples = release.masked_samples
     header.masked_weight = release.masked_weight
+    if release.masking is not None:
+        header.masking.CopyFrom(release.masking.message())
     header.samples = 0
     header.report.steps = 0
     # The exact mean would reveal its denominator, the number of steps.

@@ -130,7 +130,7 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
     for record in records:
         facts = record["facts"]
         if record["event"] == "update":
-            update = (facts["job_uid"], facts["attempt"], facts["round"], facts["digest"])
+            update = (facts["job_uid"], facts["attempt"], facts["round"], facts.get("charged_as", facts["digest"]))
             if update not in known:
                 known.add(update)
                 loss = (facts.get("reported_epsilon") or 0.0, facts.get("reported_delta") or 0.0)

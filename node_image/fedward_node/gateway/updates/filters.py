@@ -22,7 +22,7 @@ import numpy as np
 
 from fedward_node.gateway.budgets.accounting import Cost, gaussian_cost
 from fedward_node.gateway.updates.keys import derive_key
-from fedward_node.gateway.updates.masking import MaskedUpdate
+from fedward_node.gateway.updates.masking import MaskedUpdate, MaskingReport
 from fedward_node.noise import Random, Reals
 from fedward_protocol.encodings import first_release
 from fedward_protocol.encodings.packed import is_packed
@@ -275,6 +275,9 @@ class Release:
         masked_samples: the masked number of training cases, with secure aggregation.
         nbytes_in: length of a whole update in fp32. That of the trainer's file would reveal how many values changed.
         masked_weight: the masked weight, with secure aggregation and an exponent on the weights.
+        masking: replaces both masked numbers in the adaptive encoding of secure aggregation.
+        noise_id: is equal for two masked files if the same update has passed the same filters with the same noise.
+        charged_as: the digest of the round's first file with this `noise_id`, if that is another one.
     """
 
     digest: str
@@ -288,6 +291,9 @@ class Release:
     masked_samples: int = 0
     nbytes_in: int = 0
     masked_weight: int = 0
+    masking: MaskingReport | None = None
+    noise_id: str = ""
+    charged_as: str = ""
 
 
 _OWN_REASONS = (Reason.FILTER_FAILED, Reason.STORAGE_FULL, Reason.ROUND_CLOSED)
@@ -317,7 +323,8 @@ def filter_update(
         settings: the plan's model settings, which name the tensors that are not shared.
 
     Raises:
-        RefusedError: FILTER_FAILED, whatever went wrong; STORAGE_FULL; ROUND_CLOSED, there are no masks any more.
+        RefusedError: FILTER_FAILED, whatever went wrong; STORAGE_FULL; ROUND_CLOSED, there are no masks any more;
+            NOT_FINITE, a faulty update was to be masked.
     """
     started = time.monotonic()
     guarantees = []
@@ -357,6 +364,7 @@ def filter_update(
             seconds=time.monotonic() - started,
             masked_samples=masked.samples if masked else 0,
             masked_weight=masked.weight if masked else 0,
+            masking=masked.report if masked else None,
             nbytes_in=model.encoded("fp32").nbytes,
         )
     except BaseException as error:
@@ -365,6 +373,8 @@ def filter_update(
             raise
         if isinstance(error, RefusedError) and error.reason in _OWN_REASONS:
             raise
+        if isinstance(error, RefusedError) and error.reason is Reason.NOT_FINITE and mask:
+            raise  # as the aggregator would, if it could see the update
         detail = str(error) if isinstance(error, RefusedError) else f"{type(error).__name__}: {error}"
         raise RefusedError(Reason.FILTER_FAILED, detail) from error
 

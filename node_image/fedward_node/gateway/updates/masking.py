@@ -2,6 +2,9 @@
 
 The protocol is Bonawitz et al., CCS 2017, with the consistency check against a malicious hub. A site answers each step
 of a round once: the answers are stored before they are sent, and repeated after an interruption.
+
+If an update does not fit the hub's fixed-point ranges, the site sends no value of it, and asks for wider ranges. The
+round's steps then begin again with fresh keys, before any sum has been unmasked.
 """
 
 from __future__ import annotations
@@ -9,14 +12,16 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
+import math
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from shutil import rmtree
 
+import numpy as np
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, InvalidTag
 from cryptography.hazmat.primitives import hashes, serialization
@@ -30,6 +35,7 @@ from pydantic import BaseModel, ConfigDict, JsonValue
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
+from fedward_protocol.normalisation import norm_of, weight_names
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
@@ -56,12 +62,28 @@ class _Round(BaseModel):
     sharing_key: bytes
     signing_key: bytes
     seed: bytes
+    repeat: int = 0
     steps: dict[int, bytes] = {}
     posts: dict[int, bytes] = {}
 
     def received(self, step: int) -> Mapping[str, bytes]:
         """Return the sites' messages that the hub forwarded in one step of secure aggregation, by site."""
         return pb.MaskingStep.FromString(self.steps[step]).posts
+
+
+@dataclass(frozen=True, slots=True)
+class MaskingReport:
+    """What leaves with a masked update in the adaptive encoding; `federation.proto` describes the fields."""
+
+    repeat: int
+    weight: str = ""
+    """In hexadecimal."""
+    norm: float | None = None
+    missing_bits: dict[str, int] = field(default_factory=dict)
+
+    def message(self) -> pb.MaskingReport:
+        weight = bytes.fromhex(self.weight)
+        return pb.MaskingReport(repeat=self.repeat, weight=weight, norm=self.norm, missing_bits=self.missing_bits)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +95,7 @@ class MaskedUpdate:
     Attributes:
         aliases: The tensors that the hub does not read. Omit them together with their masks: masked zeros would let a
             hub that names them to all sites but one read that site's values.
+        report: None in the fixed encoding, which has `samples` and `weight` instead.
     """
 
     update: BlockSource
@@ -80,21 +103,26 @@ class MaskedUpdate:
     cases: int
     masks: Sequence[secagg.Mask]
     aliases: frozenset[str] = frozenset()
+    report: MaskingReport | None = None
 
     @property
     def samples(self) -> int:
         """The site's number of training cases, with the random masks of secure aggregation added."""
+        if self.report is not None:
+            return 0
         return int(secagg.apply_masks(self.masks, secagg.word(self.cases), 0)[0])
 
     @property
     def weight(self) -> int:
         """The site's weight with the masks added; 0 in a job whose weights are the numbers of training cases."""
-        if self.numbers.weight_word is None:
+        if self.report is not None or self.numbers.weight_word is None:
             return 0
         return int(secagg.apply_masks(self.masks, self.numbers.encode_weight(self.cases), self.numbers.weight_word)[0])
 
     def read(self, name: str, start: int, stop: int) -> Values:
         """Return masked elements of a tensor; this makes it a `BlockSource`."""
+        if self.report is not None and self.report.missing_bits:
+            return np.zeros(stop - start, np.float32)
         words = self.numbers.encode(name, self.update.read(name, start, stop), self.cases)
         return secagg.apply_masks(self.masks, words, self.numbers.word(name, start)).view("<f4")
 
@@ -122,16 +150,20 @@ class Masking:
         path = self._path(token, step.round)
         request = step.SerializeToString(deterministic=True)
         # The last round with keys; this file outlives the job's secrets, which the hub can have deleted.
-        latest, current = path.parent.with_suffix(".latest"), [token.attempt, step.round]
+        latest = path.parent.with_suffix(".latest")
+        current = [token.attempt, step.round, step.repeat] if step.repeat else [token.attempt, step.round]
         is_new = not latest.exists() or current > json.loads(latest.read_bytes())
         # With a second set of keys a site would sign a second set of updates, and the hub could unmask a single one.
         if step.step == Step.ADVERTISE_KEYS and is_new:
-            rmtree(path.parent, ignore_errors=True)
+            if step.repeat:
+                _check_repeat(plan, step, _read(path, Reason.SECURE_AGGREGATION_FAILED))
+            else:
+                rmtree(path.parent, ignore_errors=True)
             names = ("mask_key", "sharing_key", "signing_key", "seed")
-            state = _Round(**{name: secrets.token_bytes(32) for name in names})
+            state = _Round(repeat=step.repeat, **{name: secrets.token_bytes(32) for name in names})
         else:
             state = _read(path, Reason.SECURE_AGGREGATION_FAILED)
-        if state.steps.get(step.step, request) != request:
+        if step.repeat != state.repeat or state.steps.get(step.step, request) != request:
             detail = f"the hub repeats step {step.step} of round {step.round} with other contents"
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
         if step.step not in state.steps:
@@ -150,6 +182,11 @@ class Masking:
                 self._changed.notify_all()
         return pb.MaskingPost(round=step.round, step=step.step, data=state.posts[step.step])
 
+    def repeat(self, token: JobToken, round_number: int) -> int:
+        """Return how often the masking of a round has begun again so far."""
+        path = self._path(token, round_number)
+        return _read(path).repeat if path.exists() else 0
+
     async def wait(self, token: JobToken, round_number: int) -> None:
         """Wait until the sites have agreed on the round's masks.
 
@@ -165,14 +202,32 @@ class Masking:
         """Wrap an update so that reading it gives its values masked for secure aggregation.
 
         `model` has the names and shapes of the model's tensors.
+
+        Raises:
+            RefusedError: NOT_FINITE; ROUND_CLOSED, the masks for this header are gone.
         """
         state = _read(self._path(token, header.round))
+        if state.repeat != header.masking.repeat:
+            raise RefusedError(Reason.ROUND_CLOSED, "the round's masking has begun again")
         site = _Site(token.site, plan, token.attempt, header.round, state, self._certificate())
         step = pb.MaskingStep.FromString(state.steps[Step.MASK])
-        ranges = step.exponents
-        numbers = secagg.FixedPoint(plan, model.encoded("fp32"), ranges)
+        is_adaptive = step.encoding == Step.ADAPTIVE
+        numbers = secagg.FixedPoint(plan, model.encoded("fp32"), step.exponents, is_adaptive=is_adaptive)
         cases = min(header.samples, secagg.weight_cap(plan))
-        return MaskedUpdate(update, numbers, cases, site.masks(header.model_digest, ranges), frozenset(step.aliases))
+        masks = site.masks(header.model_digest, step)
+        aliases = frozenset(step.aliases)
+        if not is_adaptive:
+            return MaskedUpdate(update, numbers, cases, masks, aliases)
+
+        weight = secagg.mask_weight(plan.aggregation.weight_of(cases), masks).hex()
+        if shared_noise.settings_of(plan):
+            # This update has only a part of the noise, so nothing about it may leave outside the sum.
+            return MaskedUpdate(update, numbers, cases, masks, aliases, MaskingReport(state.repeat, weight))
+        norm = _round_to_power_of_two(norm_of(update, model, weight_names(model)))
+        report = MaskingReport(state.repeat, weight, norm)
+        if state.repeat < secagg.MAX_REPEATS and (missing := numbers.missing_bits(update, cases)):
+            report = MaskingReport(state.repeat, norm=norm, missing_bits=missing)
+        return MaskedUpdate(update, numbers, cases, masks, aliases, report)
 
     def peers(self, token: JobToken, round_number: int) -> dict[str, JsonValue]:
         """Return the sites that the round's masks were agreed with, and the SHA-256 of their certificates."""
@@ -228,6 +283,23 @@ def _check_shared_noise(token: JobToken, plan: Plan, step: pb.MaskingStep) -> No
         raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, problems[0])
 
 
+def _check_repeat(plan: Plan, step: pb.MaskingStep, before: _Round) -> None:
+    """Refuse fresh keys for a round if they could give the hub a second sum, or too many answers about one update."""
+    if Step.CHECK_CONSISTENCY in before.steps:
+        problem = "after the site has agreed to its sum"
+    elif shared_noise.settings_of(plan):
+        problem = "although shared noise has fixed ranges"
+    elif step.repeat > secagg.MAX_REPEATS:
+        problem = f"more than {secagg.MAX_REPEATS} times"
+    else:
+        return
+    raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"the hub repeats the masking of round {step.round} {problem}")
+
+
+def _round_to_power_of_two(norm: float) -> float:
+    return math.ldexp(1, round(math.log2(norm))) if norm else 0.0
+
+
 def _folder_name(job: str) -> str:
     return hashlib.sha256(job.encode()).hexdigest()[:32]
 
@@ -261,7 +333,7 @@ class _Site:
         self, name: str, plan: Plan, attempt: int, round_number: int, state: _Round, certificate: Certificate
     ) -> None:
         self._name, self._plan, self._state, self._certificate = name, plan, state, certificate
-        self._context = secagg.round_context(plan, attempt, round_number)
+        self._context = secagg.round_context(plan, attempt, round_number, state.repeat)
 
     def post(self, step: pb.MaskingStep) -> bytes:
         """Check the hub's message for one step of secure aggregation, and return this site's serialised answer.
@@ -293,15 +365,16 @@ class _Site:
             case _:
                 raise ValueError("unknown step")
 
-    def masks(self, model_digest: bytes, ranges: Sequence[int]) -> list[secagg.Mask]:
+    def masks(self, model_digest: bytes, step: pb.MaskingStep) -> list[secagg.Mask]:
         """Return the random masks that secure aggregation adds to this site's update: its own, and one for each peer.
 
-        Two sites' masks cancel out only if both use the same `model_digest` and the same fixed-point `ranges`.
+        Two sites' masks cancel out only if both use the same `model_digest`, and the same ranges and encoding.
         """
         keys = self._keys()
         others = {site: keys[site].mask_key for site in self._state.received(Step.MASK)}
         own = secagg.Mask(secagg.derive(self._state.seed, self._context))
-        context = secagg.update_context(self._context, model_digest, ranges)
+        is_adaptive = step.encoding == Step.ADAPTIVE
+        context = secagg.update_context(self._context, model_digest, step.exponents, is_adaptive=is_adaptive)
         return [own, *secagg.pairwise(self._name, self._state.mask_key, others, context)]
 
     @property
@@ -317,6 +390,7 @@ class _Site:
             sharing_key=sharing_key.public_key().public_bytes_raw(),
             signing_key=self._signing_key.public_key().public_bytes_raw(),
             certificate=self._certificate.credentials.cert_pem,
+            encoding=Step.ADAPTIVE,
         )
         key = serialization.load_pem_private_key(self._certificate.credentials.key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):

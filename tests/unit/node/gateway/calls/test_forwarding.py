@@ -56,6 +56,7 @@ REPLACED_FOR_THE_HUB = {
     "SiteMessage.masking": "The gateway masks the updates.",
     "UpdateHeader.masked_samples": "The gateway masks the updates.",
     "UpdateHeader.masked_weight": "The gateway masks the updates.",
+    "UpdateHeader.masking": "The gateway masks the updates.",
     "UpdateHeader.release": "It describes what the gateway has done to the update.",
     "FetchModelRequest.header_only": "Only the gateway asks for a header, to check the size of an update.",
 }

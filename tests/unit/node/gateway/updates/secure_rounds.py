@@ -67,7 +67,8 @@ class Round:
     def __init__(self, folder, authority):
         self.plan, self.folder, self.authority, self.posts, self.ranges = PLAN, folder, authority, {}, {}
         self.attempt = self.round = 1
-        self.weights = {}
+        self.encoding, self.repeat = Step.ADAPTIVE, 0
+        self.weights, self.reports = {}, {}
         self.aliases = {}
         self.sites = {site: Masking(folder / site, self.certify(site, self.authority)) for site in SITES}
         self.model = folder / "model.safetensors"
@@ -82,7 +83,9 @@ class Round:
 
     async def ask(self, site, step, posts=()):
         ranges = self.ranges.get(site, exponents(TensorFile(self.model), self.plan)) if step == Step.MASK else ()
-        message = pb.MaskingStep(round=self.round, step=step, posts=dict(posts), exponents=ranges)
+        message = pb.MaskingStep(round=self.round, step=step, posts=dict(posts), exponents=ranges, repeat=self.repeat)
+        if step == Step.MASK:
+            message.encoding = self.encoding
         message.aliases.extend(self.aliases.get(site, ()))
         return (await self.sites[site].answer(self.token(site), self.plan, message)).data
 
@@ -104,10 +107,11 @@ class Round:
         path, update = self.folder / f"{site}.safetensors", self.update_of(site)
         write_tensors(path, update)
         header = pb.UpdateHeader(job=JOB, round=self.round, samples=SAMPLES[site], model_digest=model)
+        header.masking.repeat = self.repeat
         plain = TensorFile(path)
         masked = self.sites[site].mask(self.token(site), self.plan, header, plain, plain.layout)
         encode_update(path, masked, plain.layout, "fp32")
-        self.weights[site] = masked.weight
+        self.weights[site], self.reports[site] = masked.weight, masked.report
         return update, path, masked.samples
 
     async def unmask(self, submitted):
@@ -116,13 +120,15 @@ class Round:
         await self.ask_all(Step.UNMASK, submitted, signatures)
 
     def unmasked(self, submitted):
-        masking = state.Masking(0.0)
+        rules = events.MASKING_RULES if self.encoding == Step.ADAPTIVE else events.MaskingRules.OWN_SHARES
+        masking = state.Masking(0.0, rules=rules, repeat=self.repeat)
         for step, posts in self.posts.items():
             for site, data in posts.items():
                 masking = masking.add(events.MaskingPosted(at=0.0, site=site, step=step, data=data))
         update = partial(SimpleNamespace, attempt=self.attempt, round=self.round)
+        reports = {site: report and report.message() for site, report in self.reports.items()}
         arrived = [
-            (update(site=site, masked_samples=samples, masked_weight=self.weights[site]), path)
+            (update(site=site, masked_samples=samples, masked_weight=self.weights[site], masking=reports[site]), path)
             for site, (_, path, samples) in submitted.items()
         ]
         return UnmaskedMean(self.plan, masking, arrived, TensorFile(self.model), MODEL)

@@ -50,8 +50,13 @@ def opened(tmp_path):
     return Round(tmp_path, Authority.create(FEDERATION, datetime.now(UTC)))
 
 
+each_encoding = pytest.mark.parametrize("encoding", [Step.ADAPTIVE, Step.FIXED], ids=["adaptive", "fixed"])
+
+
+@each_encoding
 @pytest.mark.parametrize("lost", [(), ("east",), ("central", "south")])
-async def test_the_sum_is_right_whoever_is_lost_after_the_masks_are_agreed(opened, lost):
+async def test_the_sum_is_right_whoever_is_lost_after_the_masks_are_agreed(opened, lost, encoding):
+    opened.encoding = encoding
     await opened.agree()
     submitted = {site: opened.submit(site) for site in SITES if site not in lost}
     await opened.unmask(submitted)
@@ -62,7 +67,8 @@ async def test_the_sum_is_right_whoever_is_lost_after_the_masks_are_agreed(opene
 
 
 @pytest.mark.parametrize(("exponent", "cap"), [(0, None), (0.5, 50), (0.5, 10**6), (1.5, 3600), (2, None)])
-async def test_sites_count_with_a_power_of_their_capped_cases(opened, exponent, cap):
+async def test_sites_count_with_a_power_of_their_capped_cases_in_the_fixed_encoding(opened, exponent, cap):
+    opened.encoding = Step.FIXED
     rule = FedAvg(secure=True, weight_exponent=exponent)
     opened.plan = PLAN.model_copy(update={"aggregation": rule, "training": Training(weight_cap=cap)})
     await opened.agree()
@@ -77,7 +83,8 @@ async def test_sites_count_with_a_power_of_their_capped_cases(opened, exponent, 
 
 
 @pytest.mark.parametrize(("exponent", "cap"), [(2, 10**6), (None, 10**9)])
-async def test_a_cap_that_would_round_the_updates_away_gives_no_model(opened, exponent, cap):
+async def test_a_cap_that_would_round_the_updates_away_gives_no_model_in_the_fixed_encoding(opened, exponent, cap):
+    opened.encoding = Step.FIXED
     rule = FedAvg(secure=True, weight_exponent=exponent)
     opened.plan = PLAN.model_copy(update={"aggregation": rule, "training": Training(weight_cap=cap)})
     with pytest.raises(RefusedError, match="weightCap"):
@@ -102,7 +109,9 @@ def is_random(words):
     return 0.8 < counts.min() / counts.mean() < counts.max() / counts.mean() < 1.2
 
 
-async def test_a_masked_update_looks_random(opened):
+@each_encoding
+async def test_a_masked_update_looks_random(opened, encoding):
+    opened.encoding = encoding
     await opened.agree()
     _, path, samples = opened.submit(SITE)
     assert samples != SAMPLES[SITE]
@@ -140,7 +149,8 @@ async def test_an_update_that_comes_after_the_sum_is_unmasked_stays_masked(opene
     posts = {SITES.index(site): pb.Shares.FromString(post) for site, post in opened.posts[Step.UNMASK].items()}
     keys = {site: pb.MaskingKeys.FromString(post).mask_key for site, post in opened.posts[Step.ADVERTISE_KEYS].items()}
     private = combine({place: post.shares[SITE] for place, post in posts.items()})  # the hub knows it by now
-    shared = pairwise(SITE, private, keys, update_context(context, MODEL, exponents(TensorFile(opened.model))))
+    ranges = exponents(TensorFile(opened.model))
+    shared = pairwise(SITE, private, keys, update_context(context, MODEL, ranges, is_adaptive=True))
     first = 1 + 6  # after the number of cases, and "b"
     apply_masks([replace(mask, is_negative=not mask.is_negative) for mask in shared], words, first)
     assert is_random(words)
@@ -360,7 +370,7 @@ async def test_of_two_updates_under_the_same_masks_only_the_first_is_sent(site, 
     assert receipts[0] == receipts[1]
     (header,) = hub.headers
     assert (header.samples, header.report.steps, header.report.train_loss) == (0, 0, 0.37)
-    assert header.masked_samples != make_update().header.samples
+    assert int.from_bytes(header.masking.weight).bit_length() > 200
     (record,) = site.audit.of("update")
     assert record["samples"] == 20
     assert tuple(record["masked_with"]) == SITES
