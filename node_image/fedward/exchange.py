@@ -31,11 +31,10 @@ from fedward.models import (
 )
 from fedward.submissions import REPEATED_REMEDY, Submissions
 from fedward_protocol.advice import Advice
-from fedward_protocol.default_cap import CAPPED_WARNING, MOST_SAMPLES, is_capped_by_default
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.files import FileDigest, digest_file, refusing_when_full
 from fedward_protocol.normalisation import local_tensors, with_valid_variances
-from fedward_protocol.plan import Encoding, Plan
+from fedward_protocol.plan import Encoding
 from fedward_protocol.plan import Model as ModelSettings
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, TensorFile, Values, read_tensors, write_tensors
@@ -66,8 +65,6 @@ NO_PROXIMAL_TERM_WARNING = Advice(
 )
 NOT_FINITE = "metrics-not-finite"
 """The name of a file in the state folder that lists the metrics which were not finite in the latest validation."""
-CAPPED = "weight-capped"
-"""The name of an empty file in the state folder of a program whose samples secure aggregation has capped."""
 
 _SHA256 = re.compile("[0-9a-f]{64}")
 OVERWRITTEN = "buffers-overwritten"
@@ -176,11 +173,6 @@ class Exchange:
         # The built-in training loops add the term themselves.
         if plan["model"].get("script") and plan["training"]["proximal"] and not has_used_proximal_term:
             self._warn(NO_PROXIMAL_TERM, NO_PROXIMAL_TERM_WARNING)
-
-    def check_weight(self, samples: int) -> None:
-        """Warn if secure aggregation caps the site's weight, although the job sets no `training.weightCap`."""
-        if samples > MOST_SAMPLES and is_capped_by_default(Plan.model_validate(self._job.plan), samples):
-            self._warn(CAPPED, CAPPED_WARNING)
 
     def note_not_finite(self, metrics: Iterable[str]) -> None:
         """Store which metrics of a validation are not finite, for `fedward run` to report if no site has them."""

@@ -229,7 +229,6 @@ class Task:
         if self.trains:
             self._check_samples(samples)
             self._exchange.check_training()
-            self._exchange.check_weight(samples)
             written = self._exchange.write(model)
             output = {"digest": written.digest.hex(), "nbytes": written.nbytes}
         self._enter(self._stage)

@@ -29,7 +29,6 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from numpy.typing import NDArray
 
-from fedward_protocol.default_cap import MOST_SAMPLES
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
@@ -66,19 +65,13 @@ _USUAL_SHARE_OF_CAP = 1 / 32
 """The training cases of a usual site, as a share of the cap."""
 
 
-def weight_cap(plan: Plan) -> int:
-    """Return the cap on a site's weight in secure aggregation, as a number of training cases."""
-    return plan.training.weight_cap or MOST_SAMPLES
-
-
 def reference_weight(plan: Plan, *, is_adaptive: bool) -> float:
     """Return the weight of a site whose values fill the ranges that the hub sends. A lighter site has more room."""
     rule = plan.aggregation
-    cap = weight_cap(plan)
     if not is_adaptive or shared_noise.settings_of(plan):
-        return rule.weight_of(cap)
+        return rule.weight_of(plan.weight_cap or _USUAL_CASES)
     # An exponent above 1 must not raise it, because the rounding of small sites' values grows with it.
-    return min(rule.weight_of(min(cap, _USUAL_CASES)), _USUAL_CASES)
+    return min(rule.weight_of(plan.counted_cases(_USUAL_CASES)), _USUAL_CASES)
 
 
 def round_context(plan: Plan, attempt: int, round_number: int, repeat: int = 0) -> bytes:
@@ -226,7 +219,7 @@ def headroom_for_sum(plan: Plan, total_weight: float) -> int:
     """Return the further bits of range that the heaviest site can need, if all sites together have this weight."""
     if shared_noise.settings_of(plan):
         return 0
-    heaviest = min(total_weight, plan.aggregation.weight_of(weight_cap(plan)))
+    heaviest = min(total_weight, plan.aggregation.weight_of(plan.weight_cap or math.inf))
     return math.ceil(math.log2(max(1.0, heaviest / reference_weight(plan, is_adaptive=True))))
 
 

@@ -425,5 +425,4 @@ def aggregate_round(
 def _open_weighted(update: UpdateArrived, path: Path, layout: Layout, plan: Plan) -> Update:
     """Open a site's update, and weight it by its training cases, up to `training.weightCap`."""
     values = open_update(path, layout, plan.transport.encoding)
-    cases = min(update.samples, plan.training.weight_cap or math.inf)
-    return Update(update.site, values, plan.aggregation.weight_of(cases))
+    return Update(update.site, values, plan.aggregation.weight_of(plan.counted_cases(update.samples)))

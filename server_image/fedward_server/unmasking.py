@@ -71,7 +71,7 @@ class UnmaskedMean:
     def _fixed_weight(self, plan: Plan, updates: Sequence[events.UpdateArrived]) -> float | None:
         """Return the sum of the weights in the fixed encoding; None if the masks do not cancel out."""
         samples = self._sum_of([update.masked_samples for update in updates], 0)
-        if not 0 < samples <= secagg.weight_cap(plan) * len(updates):
+        if not 0 < samples <= (plan.weight_cap or 0) * len(updates):
             return None
         weight = float(samples)
         if self._numbers.weight_word is not None:
@@ -81,7 +81,7 @@ class UnmaskedMean:
         least_share = _MIN_SHARE_IN_USE if updates[0].round == 1 else 0
         if self._numbers.share_in_use(weight) <= least_share:
             detail = (
-                f"the sites have far fewer cases than the cap of {secagg.weight_cap(plan)}, so rounding would spoil "
+                f"the sites have far fewer cases than the cap of {plan.weight_cap}, so rounding would spoil "
                 "their sum; start a new job whose training.weightCap is about the largest site's number of cases"
             )
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)

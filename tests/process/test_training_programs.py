@@ -363,13 +363,14 @@ async def test_only_a_program_that_keeps_crashing_asks_for_a_fresh_pod(tmp_path,
 
 
 @pytest.mark.parametrize("metric", ["auc", pytest.param("accuracy", marks=pytest.mark.thorough)])
-def test_a_run_names_a_capped_site_and_a_metric_that_is_nan_everywhere(tmp_path, metric):
-    text = SMALL.format(work="model['w'] += 0.01").replace("0.5}", "0.5, 'auc': np.nan}")
-    text = text.replace("samples=3", "samples=2000 if federation.site.startswith('north') else 1024")
+def test_a_masked_run_gives_the_plain_mean_and_names_a_metric_that_is_nan_everywhere(tmp_path, metric):
+    text = SMALL.format(work="is_large = federation.site.startswith('north'); model['w'] += 1000 * is_large")
+    text = text.replace("samples=3", "samples=10_000 if is_large else 500").replace("0.5}", "0.5, 'auc': np.nan}")
     (tmp_path / "train.py").write_text(text)
     settings = ("rounds.count=1", "aggregation={secure: true}", f"evaluation.metric={metric}")
     result = federate(tmp_path, overrides=settings, program=tmp_path / "train.py")
-    assert [each.sites for each in result.findings if each.code == "WeightCapped"] == [("north",)]
+    mean = read_tensors(tmp_path / "out/run/aggregator/models/00001.safetensors")["w"]
+    np.testing.assert_allclose(mean, 1000 * 10 / 11, rtol=1e-6)
     (finding,) = [each for each in result.findings if each.code == "BadMetrics"]
     assert "auc" in finding.message
     assert "fedward.classification()" in finding.remedy

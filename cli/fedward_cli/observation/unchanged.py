@@ -8,7 +8,6 @@ from pathlib import Path
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
 from fedward_protocol.advice import Advice
-from fedward_protocol.default_cap import CAPPED_WARNING, WEIGHT_CAPPED
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
@@ -96,8 +95,6 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
             yield Problem.of(_NOT_RELOADED, exchange.NOT_RELOADED_WARNING, site=site)
         if (state / exchange.NO_PROXIMAL_TERM).exists():
             yield Problem.of(_PROXIMAL_IGNORED, exchange.NO_PROXIMAL_TERM_WARNING, site=site)
-        if (state / exchange.CAPPED).exists():
-            yield Problem.of(WEIGHT_CAPPED, CAPPED_WARNING, site=site)
         for advice in read_notes(state):
             yield Problem.of(_TRAINER_SETTINGS, advice, site=site)
         yield from _of_working_folder(state, site)

@@ -31,7 +31,6 @@ from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import FedAvg, FedAvgM, Plan
 from fedward_protocol.pretrained import PRETRAINED
-from fedward_protocol.secure_aggregation import weight_cap
 
 _METHOD = (
     "model.initial",
@@ -58,6 +57,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
     method = {name: value for name, value in settings.items() if name.startswith(wanted)}
     if is_linear_head(out) and method.get("aggregation.algorithm") == "FedAvg":
         del method["aggregation.algorithm"]  # it only carries the gradients, as a note says
+    method.pop("training.weightCap", None)  # the note on the sites' weights has any cap
     filters = data.filters(records)
     baselines = read_baselines(out)
     privacy = [
@@ -160,7 +160,7 @@ def _weighting(plan: Plan) -> str:
         return "The sites were not weighted by their sizes."
     unit = "training patients" if plan.training.differential_privacy else "training cases"
     weight = f"its number of {unit}" if plan.model.is_built_in else "the number of samples that it reported"
-    if cap := weight_cap(plan) if rule.is_secure else plan.training.weight_cap:
+    if cap := plan.weight_cap:
         weight += f", up to {cap:,}"
     if exponent not in (None, 1):
         weight += f", to the power {exponent:g}"

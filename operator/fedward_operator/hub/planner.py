@@ -11,6 +11,7 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
 from fedward_autoconfig.segmentation.healthy_cohorts import drift_warnings, label_counts, lack_of_findings
+from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata
@@ -199,7 +200,9 @@ class Planner:
             job, choices = configured(
                 job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier, sizes=sizes, cpu_sites=on_cpus
             )
-            plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights, ancestors)
+            capabilities = Capabilities.of_sites(each.offer.version if each else "" for each in heartbeats.values())
+            code = await self._code(owner, spec)
+            plan = resolve(job, labels, code, self._federation, weights, ancestors, capabilities)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])
         if plan.rounds.count and (lack := lack_of_findings(plan.training_sites, statistics, plan.data)):

@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import Capabilities
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
@@ -37,6 +37,7 @@ from fedward_protocol.plan import (
     metric_name,
     secure_quorum,
 )
+from fedward_protocol.plan.document import NO_WEIGHT_CAP
 from fedward_protocol.plan.evaluation import MOST_METRICS, needed_metrics, quorum_sites, training_sites
 from fedward_protocol.privacy import score_noise, shared_noise
 from fedward_protocol.quantities import parse_quantity
@@ -281,6 +282,7 @@ def resolve(
     federation: str,
     weights: str | None = None,
     ancestors: tuple[Ancestor, ...] = (),
+    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> Plan:
     """Make the plan of a job.
 
@@ -291,6 +293,7 @@ def resolve(
         federation: SPIFFE trust domain.
         weights: SHA-256 of the weights that `spec.model.initial` names.
         ancestors: the jobs that have trained these weights.
+        capabilities: those of the training sites.
 
     Raises:
         UnresolvableError: sites are missing, the quorum cannot be reached, or the code is too large.
@@ -319,6 +322,9 @@ def resolve(
     if findings or job.metadata.uid is None:
         raise UnresolvableError(*findings)
 
+    training = training_of(spec)
+    if spec.aggregation.is_secure and training.weight_cap is None and Capability.EXACT_MASKING in capabilities:
+        training = training.model_copy(update={"weight_cap": NO_WEIGHT_CAP})
     plan = Plan(
         federation=federation,
         job=JobIdentity(name=job.metadata.name, namespace=job.metadata.namespace, uid=job.metadata.uid),
@@ -326,7 +332,7 @@ def resolve(
         seed=spec.seed,
         model=_build_model(spec, code or {}, weights),
         data=spec.data,
-        training=training_of(spec),
+        training=training,
         rounds=Rounds(
             count=rounds.count,
             patience=rounds.patience,

@@ -40,6 +40,8 @@ class Capability(Enum):
     after each release, because the next hub gives no job to a site that lacks them.
     """
 
+    EXACT_MASKING = Requirement(Release(0, 13), "secure aggregation that gives the plain mean")
+
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:

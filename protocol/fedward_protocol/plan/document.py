@@ -27,6 +27,15 @@ from fedward_protocol.plan.study import Study
 from fedward_protocol.plan.training import Training
 from fedward_protocol.plan.transport import Transport
 
+CAP_OF_0_12 = 1024
+"""The cap that release 0.12 and earlier ones apply to a plan with secure aggregation and without `weightCap`."""
+NO_WEIGHT_CAP = 10**15
+"""The `weightCap` that is stored for a plan with secure aggregation if the job has none.
+
+The absent field keeps its earlier meaning, so that a plan gives the same weights in every release. A new field would
+make the plan unreadable for a program's own image of release 0.12.
+"""
+
 
 class JobIdentity(Frozen):
     """Which job this is; `uid` is unique over all time."""
@@ -92,6 +101,18 @@ class Plan(Frozen):
     def training_sites(self) -> tuple[str, ...]:
         """The sites that train and select the model."""
         return training_sites(self.sites, self.evaluation)
+
+    @property
+    def weight_cap(self) -> int | None:
+        """The most training cases that a site counts for; None if all count."""
+        cap = self.training.weight_cap
+        if cap is None and self.aggregation.is_secure:
+            return CAP_OF_0_12
+        return None if cap == NO_WEIGHT_CAP else cap
+
+    def counted_cases(self, samples: int) -> int:
+        """Return how many of a site's training cases count for its weight."""
+        return min(samples, self.weight_cap or samples)
 
     @property
     def only_tests(self) -> bool:

@@ -8,7 +8,7 @@ import numpy as np
 
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.shared_noise import conflicts, noise_parts, settings_of
-from fedward_protocol.secure_aggregation import SHARED_NOISE_EXPONENT, resolution, weight_cap
+from fedward_protocol.secure_aggregation import SHARED_NOISE_EXPONENT, reference_weight, resolution
 
 _MIN_STEPS = 4
 """The fewest quantisation steps of secure aggregation that one standard deviation of a site's noise must span.
@@ -41,7 +41,7 @@ def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int,
     part = multiplier * sensitivity / math.sqrt(noise_parts(plan))
     _check_arithmetic(plan, part, sensitivity, patients, largest_weight)
     # A site above the cap is scaled down in the sum. Its noise must not be, because it protects the other sites too.
-    return part * max(1.0, patients / weight_cap(plan))
+    return part * (patients / plan.counted_cases(patients))
 
 
 def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int, largest_weight: float) -> None:
@@ -49,9 +49,11 @@ def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int
 
     `part` is the standard deviation of the site's share of the noise. The check reads no scan and no label.
     """
-    cap, rate = weight_cap(plan), plan.training.optimizer.lr
-    share = min(1.0, patients / cap)  # the range applies to the weighted update
-    largest = max(1.0, rate) * (share * sensitivity + _MAX_DEVIATIONS * part / cap)
+    rate = plan.training.optimizer.lr
+    reference = reference_weight(plan, is_adaptive=True)
+    counted = plan.counted_cases(patients)
+    share = counted / reference  # the range applies to the weighted update
+    largest = max(1.0, rate) * (share * sensitivity + _MAX_DEVIATIONS * part / reference)
     if largest > 2**SHARED_NOISE_EXPONENT:
         raise ValueError(
             "with shared noise an update could exceed the range of secure aggregation; lower training.optimizer.lr or "
@@ -60,7 +62,7 @@ def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int
     private = plan.training.differential_privacy
     steps = private.centering_steps if private else ()
     coarsest = min(1.0, rate, *steps) * part / _MIN_STEPS
-    if resolution(plan, SHARED_NOISE_EXPONENT) * cap > coarsest:
+    if resolution(plan, SHARED_NOISE_EXPONENT) * reference > coarsest:
         raise ValueError(
             "secure aggregation would round the shared noise away; lower training.weightCap, or raise "
             "training.optimizer.lr or maxGradNorm"
@@ -73,7 +75,7 @@ def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int
             "aggregation; lower training.optimizer.lr, or raise training.weightCap"
         )
     # A float32 that is large enough absorbs any noise.
-    if not float(np.spacing(np.float32(largest_weight + largest))) * cap <= coarsest:
+    if not float(np.spacing(np.float32(largest_weight + largest))) * max(reference, counted) <= coarsest:
         raise ValueError(
             f"the model has a weight of {largest_weight:.3g}, beside which the shared noise would be rounded away; "
             "lower training.optimizer.lr or training.weightCap"

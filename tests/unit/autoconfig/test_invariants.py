@@ -16,7 +16,6 @@ from fedward_autoconfig.spec.draft import Draft
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import lost_network
 from fedward_operator.hub.planning import configured, given_fields, resolve
-from fedward_protocol.secure_aggregation import weight_cap
 
 PRIVATE = {"training.differentialPrivacy.targetEpsilon": 8}
 TARGET = {"data.targets": [{"name": "diagnosis"}]}
@@ -117,7 +116,7 @@ def test_a_protection_without_noise_keeps_the_training(study):
 
 
 def test_a_secure_sum_counts_all_cases_of_a_large_site():
-    assert weight_cap(Study("pictures", (5000, 1700, 300)).given({"aggregation.secure": True}).plan) >= 4000
+    assert Study("pictures", (5000, 1700, 300)).given({"aggregation.secure": True}).plan.weight_cap is None
 
 
 @pytest.mark.parametrize(

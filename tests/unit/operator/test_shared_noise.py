@@ -9,7 +9,7 @@ from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.privacy.shared_noise import epsilon_alone, noise_parts
 from fedward_protocol.privacy.site_noise import site_noise
 from fedward_protocol.privacy.utility import learning_warning, noise_to_signal
-from fedward_protocol.secure_aggregation import SHARED_NOISE_EXPONENT, resolution, weight_cap
+from fedward_protocol.secure_aggregation import SHARED_NOISE_EXPONENT, resolution
 
 CLIP = {"name": "normClip", "maxNorm": 1}
 
@@ -73,10 +73,15 @@ def test_noise_that_would_not_reach_the_sum_is_refused(training, largest_weight,
         site_noise(shared_plan(training=training), 10, 1, 50, largest_weight)
 
 
+@pytest.mark.parametrize(("training", "factor"), [({}, 1), ({"weightCap": 1000}, 5)])
+def test_only_a_site_that_a_cap_scales_down_adds_more_noise(training, factor):
+    assert site_noise(shared_plan(training=training), 10, 1, 5000) == pytest.approx(factor * 10 / 2)
+
+
 def test_the_smallest_centering_step_must_keep_its_noise_too():
     plain, centering = (shared_plan(noise={"targetEpsilon": 3} | more) for more in ({}, {"centeringRounds": 12}))
     # This gives noise of eight quantisation steps at each site, which the last centering step scales by 0.04.
-    sensitivity = 8 * resolution(plain, SHARED_NOISE_EXPONENT) * weight_cap(plain) * noise_parts(plain) ** 0.5
+    sensitivity = 8 * resolution(plain, SHARED_NOISE_EXPONENT) * 1024 * noise_parts(plain) ** 0.5
 
     assert site_noise(centering, 1, 25 * sensitivity, 50) == pytest.approx(25 * site_noise(plain, 1, sensitivity, 50))
     with pytest.raises(ValueError, match="round the shared noise away"):

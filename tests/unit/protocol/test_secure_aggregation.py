@@ -6,7 +6,7 @@ from tests.unit.node.factories import make_plan
 
 from fedward_protocol.plan import FedAvg
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.secure_aggregation import FixedPoint, exponents, weight_cap
+from fedward_protocol.secure_aggregation import FixedPoint, exponents
 from fedward_protocol.tensors import TensorFile, write_tensors
 
 
@@ -16,7 +16,7 @@ def encoded(tmp_path):
     initial = {"norm.running_mean": 0, "norm.running_var": 1, "weight": 0.1}
     write_tensors(tmp_path / "model", {name: np.full(3, value, np.float32) for name, value in initial.items()})
     model, plan = TensorFile(tmp_path / "model"), make_plan()
-    numbers, samples = FixedPoint(plan, model.layout, exponents(model), is_adaptive=True), weight_cap(plan)
+    numbers, samples = FixedPoint(plan, model.layout, exponents(model), is_adaptive=True), 1024
     return lambda name, change: numbers.decode(name, numbers.encode(name, np.float32([change]), samples), samples)
 
 

@@ -11,6 +11,7 @@ from tests.unit.server.aggregator_bench import Bench, ManualClock
 from tests.unit.server.masking_sites import Site
 
 from fedward_protocol.plan import FedAvg, Rounds, Training
+from fedward_protocol.plan.document import NO_WEIGHT_CAP
 from fedward_protocol.reasons import Reason
 from fedward_protocol.tensors import read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
@@ -24,7 +25,7 @@ FINE = np.float32([1e-3, -2e-4, 3e-5])
 """The change of a second tensor, which must not lose digits when the first one needs a wider range."""
 
 
-def bench_of(folder, nsites=3, *, exponent=None, cap=10**9):
+def bench_of(folder, nsites=3, *, exponent=None, cap=NO_WEIGHT_CAP):
     write_tensors(folder / "initial.safetensors", {"far": np.zeros(2, "f4"), "fine": np.zeros(3, "f4")})
     return Bench(
         folder,
@@ -96,6 +97,17 @@ async def test_one_repeat_gives_the_plain_mean(tmp_path, changes, samples, expon
     assert len(recorded(bench, events.MaskingRepeated)) == 1
     assert len(recorded(bench, events.RoundClosed)) == 1
     assert replay(bench.plan, read_events(tmp_path / "journal.db")).latest == state.latest
+
+
+@pytest.mark.parametrize(
+    ("cap", "counted"), [(NO_WEIGHT_CAP, 10_000), (10**9, 10_000), (2000, 2000), (None, 1024)], ids=str
+)
+async def test_a_large_site_counts_up_to_the_cap_of_its_stored_plan(tmp_path, cap, counted):
+    bench = bench_of(tmp_path, cap=cap)
+    async with connected(bench) as sites:
+        model = await take_round(bench, sites, (0.05, 0.01, 0.01), (10_000, 500, 500))
+
+    np.testing.assert_allclose(model["far"], (0.05 * counted + 10) / (counted + 1000), rtol=1e-6)
 
 
 async def test_later_rounds_have_room_for_the_largest_site(tmp_path):

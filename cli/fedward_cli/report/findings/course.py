@@ -12,7 +12,6 @@ from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED, OVER
 from fedward_cli.report.data import explain
 from fedward_cli.report.findings.absence import absence_findings, is_due_to_absence
 from fedward_cli.report.wording import sentence
-from fedward_protocol.default_cap import CAPPED_WARNING, WEIGHT_CAPPED, is_capped_by_default
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_protocol.unexchanged_tensors import UnexchangedTensors
@@ -29,7 +28,6 @@ def course_findings(result: Result, out: Path) -> Iterator[Finding]:
     yield from (_of_problem(each, result) for each in result.problems if not is_due_to_absence(each, result))
     yield from absence_findings(result)
     yield from _unexchanged_findings(out)
-    yield from _capped_findings(result, out)
     if (configuration := read_configuration(out)) and configuration.lacks_weights:
         yield Finding(
             code="TrainedWithoutWeights",
@@ -52,19 +50,6 @@ def _unexchanged_findings(out: Path) -> Iterator[Finding]:
         return
     for code, warning in unexchanged.warnings():
         yield Finding(code=code, message=sentence(warning.statement), remedy=sentence(warning.remedy))
-
-
-def _capped_findings(result: Result, out: Path) -> Iterator[Finding]:
-    """Yield the sites whose announced cases exceed the cap. A program's number of samples stays at its site."""
-    try:
-        plan = Folder(out).read_plan()
-    except (OSError, InputError):  # the folder was passed on without its plan
-        return
-    if plan.training.differential_privacy:  # a site's weight is then its patients, who can be far fewer
-        return
-    for site in result.sites:
-        if site.rounds and is_capped_by_default(plan, site.training_cases):
-            yield _of_problem(Problem.of(WEIGHT_CAPPED, CAPPED_WARNING, site=site.name), result)
 
 
 def has_local_tensors(result: Result, out: Path) -> bool:

@@ -213,7 +213,7 @@ class Masking:
         step = pb.MaskingStep.FromString(state.steps[Step.MASK])
         is_adaptive = step.encoding == Step.ADAPTIVE
         numbers = secagg.FixedPoint(plan, model.encoded("fp32"), step.exponents, is_adaptive=is_adaptive)
-        cases = min(header.samples, secagg.weight_cap(plan))
+        cases = plan.counted_cases(header.samples)
         masks = site.masks(header.model_digest, step)
         aliases = frozenset(step.aliases)
         if not is_adaptive:
@@ -335,7 +335,7 @@ class _Site:
         self._name, self._plan, self._state, self._certificate = name, plan, state, certificate
         self._context = secagg.round_context(plan, attempt, round_number, state.repeat)
 
-    def post(self, step: pb.MaskingStep) -> bytes:
+    def post(self, step: pb.MaskingStep) -> bytes:  # noqa: C901 - one case for each step
         """Check the hub's message for one step of secure aggregation, and return this site's serialised answer.
 
         Raises:
@@ -355,6 +355,8 @@ class _Site:
             case Step.MASK:
                 if not step.posts.keys() <= self._keys().keys() or min(step.exponents, default=0) < 0:
                     raise ValueError("shares of sites without keys, or ranges so small that values would be clipped")
+                if step.encoding != Step.ADAPTIVE and self._plan.weight_cap is None:
+                    raise ValueError("the hub or another site runs a release that would cap the sites' weights")
                 return b""
             case Step.CHECK_CONSISTENCY:
                 if self._name not in step.posts or not step.posts.keys() <= self._state.received(Step.MASK).keys():

@@ -9,7 +9,8 @@ from tests.unit.node.gateway.updates.secure_rounds import PLAN, SHARED, SITES, C
 
 from fedward_node.gateway.updates.masking import MaskingReport
 from fedward_protocol.pki import Authority
-from fedward_protocol.plan import GaussianNoise, Privacy
+from fedward_protocol.plan import GaussianNoise, Privacy, Training
+from fedward_protocol.plan.document import NO_WEIGHT_CAP
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.secure_aggregation import MAX_REPEATS
 from fedward_protocol.tensors import TensorFile
@@ -101,6 +102,13 @@ async def test_an_update_with_a_part_of_the_shared_noise_has_neither_norm_nor_re
     opened.repeat = 1
     with pytest.raises(RefusedError, match="shared noise"):
         await opened.ask(SITE, Step.ADVERTISE_KEYS)
+
+
+async def test_a_hub_cannot_cap_the_weights_of_a_plan_without_a_cap(opened):
+    opened.plan = PLAN.model_copy(update={"training": Training(weight_cap=NO_WEIGHT_CAP)})
+    opened.encoding = Step.FIXED
+    with pytest.raises(RefusedError, match="would cap"):
+        await opened.agree()
 
 
 @pytest.mark.parametrize("fault", [np.nan, np.inf])
