@@ -1,19 +1,17 @@
 """Resources that an API server stored under the definitions of an earlier release."""
 
 import json
-import subprocess
-import sys
 from base64 import b64decode
 from contextlib import contextmanager
 
 import pytest
-from hack.federation.commands import environment, kubectl_of, run_kubectl
+from hack.federation.commands import kubectl_of, run_kubectl
 from hack.federation.operators import POLICY, ROOT, resource
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import PATIENCE_S, wait_until
-from tests import releases
 from tests.cluster.manifests import SITE_JOB, changed
+from tests.stored import frozen
 
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_operator.api.job import FederatedJobSpec
@@ -36,35 +34,12 @@ OLD_FIELDS = {
     "schedule": {"windows": [{"begins": "19:00", "ends": "07:00"}]},
     "export": {"metrics": ["gpuUtilisation", "casesPerSecond"]},
 }
-OLD_POLICY = resource("SitePolicy", "north", "default", POLICY | OLD_FIELDS)
+DATASETS = {"datasets": POLICY["datasets"]}
+OLD_POLICY = resource("SitePolicy", "north", "default", DATASETS | OLD_FIELDS)
 TODAYS_JOB = changed(AUTOMATIC, {"metadata.name": "new", "spec.training.augmentation.translation": 0.1})
 TODAYS_POLICY = resource("SitePolicy", "new", "default", POLICY | {"cpuFallback": True})
 NOISY_SUBGROUPS = {"noise": {"epsilon": 8, "delta": 1e-6}, "subgroups": {"sex": ["female", "male"]}}
 PART = changed(SITE_JOB, {"spec.resources.gpu.count": 1})
-HUB = (
-    {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "fedward-hub"}, "data": {"authority": "ca"}},
-    {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}, "stringData": {"tls.key": "its key"}},
-)
-
-RECORD_AND_DUMP = """
-import json
-from fedward_cli.cluster.kubectl import kubectl
-from fedward_cli.main import main
-from fedward_operator import naming
-from fedward_operator.hub.backup import record_of
-from tests.unit.operator.hub.factories import SimulatedJob, aggregator, progress, site_jobs
-
-reported = progress(metrics={"dice": 0.7})
-reported.latest.round, reported.latest.digest = 1, bytes(32)
-simulated = SimulatedJob().started().after(60, aggregator=aggregator(), site_jobs=site_jobs(), progress=reported)
-statuses = {"stored": simulated.status, "automatic": simulated.after(60, aggregator=aggregator(complete=True)).status}
-for name, status in statuses.items():
-    patch = ["--subresource=status", "--type=merge", "-p", json.dumps({"status": status})]
-    job = json.loads(kubectl(["patch", "fjob", name, *patch, "-o", "json"]))
-    kubectl(["annotate", "fjob", name, f"{naming.RECORD}={record_of(job, 'the uid of ' + name)}"])
-main()
-"""
-"""Gives a running and a completed job the status and the record that a release's operator writes; runs its command."""
 
 
 @contextmanager
@@ -94,7 +69,7 @@ def empty_plane(shared_plane):
     run(["delete", "configmap,secret", "--all"])
 
 
-def upgraded(plane, definitions, documents, before_upgrade=lambda plane: None):
+def upgraded(plane, definitions, documents):
     """Store documents under earlier definitions, apply today's, and return kubectl for the API server."""
     run = kubectl_of(plane)
     for file in definitions:
@@ -102,7 +77,6 @@ def upgraded(plane, definitions, documents, before_upgrade=lambda plane: None):
     run(["wait", "--for=condition=Established", "crd", "--all", f"--timeout={PATIENCE_S}s"])
     for document in documents:
         run(["apply", "-f", "-"], json.dumps(document))
-    before_upgrade(plane)
     run(["apply", "--server-side", "-f", str(ROOT / "charts/common/files/crds")])
     new = {"apiVersion": "v1", "kind": "List", "items": [TODAYS_JOB, TODAYS_POLICY]}
     trial = ("apply", "--dry-run=server", "-f", "-")
@@ -112,9 +86,9 @@ def upgraded(plane, definitions, documents, before_upgrade=lambda plane: None):
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory):
-    """kubectl for an API server with a policy and a SiteJob of 91788e6, a job of 6f818f8, and today's definitions."""
-    first = releases.unpacked("91788e6") / "operator/crds"
-    second = releases.unpacked("6f818f8") / "charts/common/files/crds"
+    """kubectl for an API server with a policy and a SiteJob of early 0.1, a job of 0.1.0, and today's definitions."""
+    first = frozen.restore("definitions", "0.0-early", tmp_path_factory.mktemp("definitions"))
+    second = frozen.restore("definitions", "0.1.0", tmp_path_factory.mktemp("definitions"))
     definitions = (first / "sitepolicies.yaml", first / "sitejobs.yaml", second / "federatedjobs.yaml")
     with api_server(tmp_path_factory.mktemp("upgraded")) as plane:
         yield upgraded(plane, definitions, (OLD_POLICY, PART, JOB))
@@ -203,20 +177,23 @@ def test_a_planned_job_may_lose_the_algorithm_that_earlier_releases_stored(run, 
             run(["replace", "-f", "-"], json.dumps(changed(job, {f"spec.aggregation.{field}": value})))
 
 
-def documents_of(version):
-    """Return a job, a policy and a SiteJob, with fields that a version has added."""
+def documents_of(release):
+    """Return a job, a policy and a SiteJob, with the fields that a release has."""
     training = {"augmentation": {"rotation": 10}, "differentialPrivacy": {"targetEpsilon": 8}}
     job = changed(AUTOMATIC, {"metadata.name": "private", "spec.training": training, "spec.resources.gpu.count": 1})
-    policy = resource("SitePolicy", "north", "default", POLICY | {"privacy": {"minCases": 5}, "keepModels": 3})
-    if version in releases.since("0.4.0"):
+    policy = resource("SitePolicy", "north", "default", DATASETS | {"privacy": {"minCases": 5}, "keepModels": 3})
+    if release != "0.3.0":
         job = changed(job, {"spec.evaluation": NOISY_SUBGROUPS, "spec.data.testFraction": 0.2})
         policy = changed(policy, {"spec.privacy.evaluation": {"maxEpsilon": 8, "subgroups": ["sex"]}})
-    if version in releases.since("0.5.0"):
         job = changed(job, {"spec.training.predictionChecks": False, "spec.training.fitWindows": True})
     return job, policy, PART
 
 
-def check_fields_are_kept(run, documents):
+@pytest.mark.parametrize("release", ["0.3.0", pytest.param("0.8.0", marks=pytest.mark.thorough), "0.12.0"])
+def test_resources_of_a_release_keep_every_field(empty_plane, tmp_path, release):
+    documents = documents_of(release)
+    run = upgraded(empty_plane, [frozen.restore("definitions", release, tmp_path)], documents)
+
     job, policy, _ = documents
     spec = write_status(run, "fjob", "private", planDigest="a" * 64)
     assert spec["training"].items() >= job["spec"]["training"].items()
@@ -232,12 +209,25 @@ def check_fields_are_kept(run, documents):
         run(["replace", "-f", "-"], json.dumps(changed(job, {"spec.training.augmentation.translation": 0.1})))
 
 
-def check_dump_is_restored(run, dump):
-    """A new default in the definition of jobs would change the digest in their records, and they would start over."""
-    run(["delete", "fjob/stored", "fjob/automatic", "secret/ca"])
-    run(["apply", "--server-side", "--force-conflicts", "-f", str(dump)])
+@pytest.fixture
+def new_hub(empty_plane):
+    """kubectl for an API server that has nothing but today's definitions."""
+    return upgraded(empty_plane, [ROOT / "charts/common/files/crds"], ())
 
+
+def restore(run, file):
+    """Apply a hub's backup, and check its authority and its site."""
+    run(["apply", "--server-side", "--force-conflicts", "-f", str(file)])
     assert b64decode(json.loads(run(["get", "secret", "ca", "-o", "json"]))["data"]["tls.key"]) == b"its key"
+    assert run(["get", "federatedsites", "-o", "name"]).split() == ["federatedsite.fedward.io/north"]
+
+
+@pytest.mark.parametrize("release", frozen.samples("dump"))
+def test_a_dump_restores_the_same_jobs(new_hub, tmp_path, release):
+    """A new default in the definition of jobs would change the digest in their records, and they would start over."""
+    run = new_hub
+    restore(run, frozen.restore("dump", release, tmp_path) / "hub.json")
+
     restored = {}
     for name in ("stored", "automatic"):
         record = read_record(json.loads(run(["get", "fjob", name, "-o", "json"])))
@@ -255,21 +245,10 @@ def check_dump_is_restored(run, dump):
     assert running["model"]["round"] == completed["model"]["round"] == 1
 
 
-@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
-def test_resources_of_a_release_keep_every_field_and_its_dump_restores_the_same_jobs(empty_plane, tmp_path, version):
-    commit = releases.VERSIONS[version]
-    tree, dump = releases.unpacked(commit), tmp_path / "hub.json"
-    has_dumps = version in releases.since("0.3.0")
+@pytest.mark.parametrize("release", frozen.samples("backup"))
+def test_a_backup_restores_its_unfinished_job_suspended(new_hub, tmp_path, release):
+    restore(new_hub, frozen.restore("backup", release, tmp_path) / "hub.yaml")
 
-    def back_up(plane):
-        if has_dumps:
-            variables = environment(plane) | {"PYTHONPATH": releases.environment(commit)["PYTHONPATH"]}
-            command = [sys.executable, "-c", RECORD_AND_DUMP, "dump", "-n", "default"]
-            dump.write_bytes(subprocess.check_output(command, env=variables, cwd=tree))
-
-    documents = documents_of(version)
-    dumped = (*HUB, JOB, AUTOMATIC) if has_dumps else ()
-    run = upgraded(empty_plane, [tree / "charts/common/files/crds"], (*documents, *dumped), back_up)
-    check_fields_are_kept(run, documents)
-    if has_dumps:
-        check_dump_is_restored(run, dump)
+    spec = FederatedJobSpec.model_validate(json.loads(new_hub(["get", "fjob", "stored", "-o", "json"]))["spec"])
+    assert (spec.suspend, spec.rounds.count, spec.training.local_epochs) == (True, 3, 4)
+    assert spec.model.network.args["init_filters"] == 8

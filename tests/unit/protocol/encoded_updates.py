@@ -6,16 +6,6 @@ from fedward_protocol.encodings.updates import largest_update_nbytes, open_updat
 from fedward_protocol.files import digest_file
 from fedward_protocol.tensors import TensorFile, write_tensors
 
-FIRST_RELEASE = """
-from pathlib import Path
-from fedward_protocol.tensors.file import TensorFile
-from fedward_protocol.tensors.update import UpdateFile, encode_update
-plain = TensorFile.open(Path("plain"))
-for encoding in ("bf16", "int8", "sparse"):
-    encode_update(Path(encoding), plain, plain.layout, encoding)
-    UpdateFile.open(Path(encoding), plain.layout).read("w", 1000, 9000).tofile(encoding + ".read")
-"""
-
 
 def normal(size, share=1.0, seed=0):
     drawn = np.random.default_rng(seed)

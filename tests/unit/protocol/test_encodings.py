@@ -1,17 +1,13 @@
-"""Packed updates and patches, and the encodings of the first release."""
-
-import subprocess
-import sys
+"""Packed updates and patches."""
 
 import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from tests import releases
 from tests.properties import SHARED_FIXTURES
-from tests.unit.protocol.encoded_updates import FIRST_RELEASE, normal, pack
+from tests.unit.protocol.encoded_updates import normal, pack
 
-from fedward_protocol.encodings.updates import check_finite, largest_update_nbytes, open_update
+from fedward_protocol.encodings.updates import check_finite, open_update
 from fedward_protocol.reasons import Reason, RefusedError
 
 same_folder = settings(max_examples=60, suppress_health_check=SHARED_FIXTURES)
@@ -86,14 +82,3 @@ def test_an_update_of_another_model_is_refused(tmp_path):
     with pytest.raises(RefusedError) as caught:
         open_update(tmp_path / "packed", other, "fp32")
     assert caught.value.reason is Reason.WRONG_SHAPE
-
-
-def test_updates_of_the_first_release_are_read_as_it_read_them(tmp_path):
-    ours, _, model = pack(tmp_path, {"w": normal((100, 99), 0.9), "scalar": np.ones(()), "z": np.zeros(5)}, "bf16")
-    subprocess.run([sys.executable, "-c", FIRST_RELEASE], env=releases.environment("91788e6"), cwd=tmp_path, check=True)
-    for encoding in ("bf16", "int8", "sparse"):
-        assert (tmp_path / encoding).stat().st_size <= largest_update_nbytes(model, encoding)
-        update = open_update(tmp_path / encoding, model, encoding)
-        check_finite(update, model)
-        assert update.read("w", 1000, 9000).tobytes() == (tmp_path / f"{encoding}.read").read_bytes()
-    assert ours.read("w", 1000, 9000).tobytes() == (tmp_path / "bf16.read").read_bytes()

@@ -8,22 +8,20 @@ import os
 import random
 import re
 import struct
-import subprocess
-import sys
 from contextlib import suppress
 
 import numpy as np
 import pytest
 import safetensors.numpy
 import zstandard
-from tests import releases
-from tests.unit.protocol.encoded_updates import FIRST_RELEASE, normal, pack
+from tests.stored import frozen
+from tests.unit.protocol.encoded_updates import normal, pack
 from tests.unit.protocol.job_tokens import KEY, NOW, job_token, signed
 
 from fedward_protocol.encodings.updates import check_finite, open_update
 from fedward_protocol.job_token import read, sign, verify
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.tensors import CHUNK, chunk_data, read_tensors
+from fedward_protocol.tensors import CHUNK, TensorFile, chunk_data, read_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 
 CASES = int(os.environ.get("FUZZ_CASES", "600"))
@@ -112,13 +110,11 @@ def test_packed_updates(tmp_path, encoding):
     check_updates(as_files(mutants((tmp_path / "packed").read_bytes()), tmp_path), model, encoding)
 
 
-def test_updates_of_earlier_releases(tmp_path):
-    _, _, model = pack(tmp_path, TENSORS)
-    program = FIRST_RELEASE.replace("1000, 9000", "0, 1")
-    subprocess.run([sys.executable, "-c", program], env=releases.environment("91788e6"), cwd=tmp_path, check=True)
-    (tmp_path / "plain").rename(tmp_path / "fp32")
-    for encoding in ("fp32", "bf16", "int8", "sparse"):
-        check_updates(as_files(safetensors_mutants((tmp_path / encoding).read_bytes()), tmp_path), model, encoding)
+@pytest.mark.parametrize("encoding", ["fp32", "bf16", "int8", "sparse"])
+def test_updates_in_safetensors_files(tmp_path, encoding):
+    frozen.restore("update", "0.0-early", tmp_path)
+    mutated = safetensors_mutants((tmp_path / f"{encoding}.update").read_bytes())
+    check_updates(as_files(mutated, tmp_path), TensorFile(tmp_path / "before").layout, encoding)
 
 
 def test_models_are_read_as_the_safetensors_package_reads_them(tmp_path):

@@ -47,12 +47,12 @@ class Site(SiteClient):
             pass
         return getattr(message, kind)
 
-    async def masked(self, value, samples):
+    async def masked(self, value, samples, **tensors):
         """Return an update's header and bytes, as the gateway sends them."""
         train = await self.instruction("train")
         await self.masking.wait(self.token, train.round)
         path = self.bench.folder / f"{self.name}.safetensors"
-        path.write_bytes(update(self.bench.folder, value))
+        path.write_bytes(update(self.bench.folder, value, **tensors))
         plain = TensorFile(path)
         masked = self.masking.mask(self.token, self.bench.plan, self._own_header(train, samples), plain, plain.layout)
         encode_update(path, masked, plain.layout, "fp32")

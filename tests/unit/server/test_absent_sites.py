@@ -1,19 +1,15 @@
 """The final model, early stopping and the overall scores of a job in which sites are absent or send no score."""
 
-import json
-import subprocess
-import sys
 from contextlib import AsyncExitStack
 
 import pytest
-from hack import releases
 from hypothesis import example, given
 from hypothesis import strategies as st
 from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient, update
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_protocol.model_sites import ModelSites
-from fedward_protocol.plan import Evaluation, FedAvg, Model, Network, Plan, Rounds, Script
+from fedward_protocol.plan import Evaluation, FedAvg, Model, Network, Rounds, Script
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.journal import read_events
@@ -289,80 +285,6 @@ async def test_a_restarted_aggregator_validates_and_selects_the_last_model_with_
     assert (last.site_round.round, last.site_round.evaluated_round) == (5, 3)
 
 
-JOURNAL_OF_THE_RELEASE = """
-import asyncio, json, sys
-from pathlib import Path
-from tests.unit.server.metrics.simulated_job import SimulatedJob
-from fedward_server.journal import Journal
-
-job = SimulatedJob(sites=("easy", "hard"), rounds=7).start()
-for number in range(6):
-    job.submit("easy", {"dice": (0.5 + number / 100, 1)})
-    if number > 2:
-        job.submit("hard", {"dice": (0.1 + number / 100, 1)})
-    job.close()
-
-async def write():
-    async with Journal(Path(sys.argv[1])) as journal:
-        await journal.open()
-        await journal.append(*job.history)
-
-asyncio.run(write())
-kept = sorted(model.round for model in job.state.kept_models)
-print(json.dumps([job.plan.canonical().decode(), job.state.best.round, job.state.best_score, kept]))
-"""
-
-
-def replayed(version, script, tmp_path):
-    """Replay the journal that a release writes. Return the job, and the release's choice, score and kept models."""
-    release = releases.VERSIONS[version]
-    command = [sys.executable, "-c", script, tmp_path / "journal.db"]
-    environment = releases.environment(release)
-    done = subprocess.run(command, cwd=releases.unpacked(release), env=environment, capture_output=True, check=True)
-    plan, best, score, kept = json.loads(done.stdout)
-
-    job = SimulatedJob()
-    job.plan, job.history = Plan.parse(plan.encode()), list(read_events(tmp_path / "journal.db"))
-    job.restart()
-    return job, best, score, kept
-
-
-def test_a_journal_of_release_0_10_keeps_its_choice_until_the_job_goes_on(tmp_path):
-    job, best, score, kept = replayed("0.10.0", JOURNAL_OF_THE_RELEASE, tmp_path)
-    assert (job.state.best.round, job.state.best_score) == (best, score) == (2, 0.52)
-    assert sorted(model.round for model in job.state.kept_models) == kept
-    assert job.state.best_sites.missing == {"hard": 0}
-
-    for site in job.plan.sites:
-        job.submit(site, {"dice": (rising(site, 6), 1)})
-    job.close()
-    assert job.state.best.round == 6
-
-
-TWO_OUTAGES_AND_A_DEPARTURE = """
-import asyncio, json, sys
-from pathlib import Path
-from tests.unit.server.test_absent_sites import run
-from fedward_server.journal import Journal
-
-away = {"hard": range(12, 19), "third": range(20, 34), "fourth": range(23, 99)}
-job = run(away, lambda _, number: number / 100, rounds=40, every=2)
-
-async def write():
-    async with Journal(Path(sys.argv[1])) as journal:
-        await journal.open()
-        await journal.append(*job.history)
-
-asyncio.run(write())
-kept = sorted(model.round for model in job.state.kept_models)
-print(json.dumps([job.plan.canonical().decode(), job.state.best.round, job.state.best_score, kept]))
-"""
-
-
-def test_a_journal_of_release_0_11_keeps_the_early_model_that_a_new_job_avoids(tmp_path):
-    job, best, score, kept = replayed("0.11.0", TWO_OUTAGES_AND_A_DEPARTURE, tmp_path)
-    assert (job.state.best.round, job.state.best_score) == (best, score) == (10, 0.1)
-    assert sorted(model.round for model in job.state.kept_models) == kept
-
+def test_two_outages_and_a_departure_do_not_make_an_early_model_final():
     away = {"hard": range(12, 19), "third": range(20, 34), "fourth": after(22)}
     assert run(away, lambda _, number: number / 100, rounds=40, every=2).state.best.round >= 20

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests import releases
+from tests.stored import frozen
 from tests.unit.operator.site.conftest import NOW, SETTINGS, VERSIONS, Api, plan_for, resource, site_job, stored
 from tests.unit.operator.site.policies import Gateway, offering
 
@@ -275,28 +275,10 @@ async def test_deleting_a_job_just_after_its_refusal_keeps_no_approval(hospital)
     assert await hospital.verdict("second") == WAITS
 
 
-APPROVE_A_STUDY = """
-import asyncio, json, sys
-from pathlib import Path
-from tests.unit.operator.site.test_studies import Hospital
-
-async def approve():
-    hospital = Hospital()
-    hospital.submit("first")
-    hospital.approve("first", until="2026-03-05")
-    await hospital.verdict("first")
-    stored = {"annotated": json.loads(json.dumps(hospital.jobs))}
-    await hospital.delete_at_hub("first")
-    Path(sys.argv[1]).write_text(json.dumps(stored | {"kept": hospital.jobs}))
-
-asyncio.run(approve())
-"""
-
-
-@pytest.mark.parametrize("version", releases.each_since("0.10.0"))
-async def test_a_lasting_approval_of_a_release_covers_jobs_until_its_last_day(version, tmp_path):
-    releases.run_python(version, APPROVE_A_STUDY, tmp_path / "stored.json")
-    for form, jobs in json.loads((tmp_path / "stored.json").read_text()).items():
+@pytest.mark.parametrize("release", frozen.samples("study-approval"))
+async def test_a_lasting_approval_of_a_release_covers_jobs_until_its_last_day(release, tmp_path):
+    frozen.restore("study-approval", release, tmp_path)
+    for form, jobs in json.loads((tmp_path / "site-jobs.json").read_text()).items():
         hospital = Hospital()
         for name, job in jobs.items():
             hospital.store(name, **job)
