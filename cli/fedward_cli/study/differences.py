@@ -10,7 +10,6 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import zip_longest
 from typing import Any
 
 from pydantic import ValidationError
@@ -24,7 +23,6 @@ from fedward_protocol.privacy.changes import reveals_more, unapproved_fields
 _CODE = ("model.script.files.", "model.bundle.files.")
 _FILTERS = "privacy.filters"
 _ORDER = "the order of "
-_MAX_VALUE_LENGTH = 40
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,12 +54,12 @@ class _Change:
 
 def compare(subject: Subject) -> JobChanges | None:
     """Return what differs from the closest approved job; None if no job was approved."""
-    now = _settings(subject.plan, subject)
+    now = all_settings(subject.plan, subject)
     found = []
     for other in subject.approved_before:
         with suppress(ValidationError):
             plan = Plan.parse(other.plan.encode())
-            changes = list(_changes(_settings(plan, other), now))
+            changes = list(_changes(all_settings(plan, other), now))
             found.append((f"{other.job.namespace}/{other.job.name}", changes, plan))
     if not found:
         return None
@@ -72,7 +70,8 @@ def compare(subject: Subject) -> JobChanges | None:
     return JobChanges(job, weakenings, others)
 
 
-def _settings(plan: Plan, job: Subject | SiteJobSpec) -> dict[str, Any]:
+def all_settings(plan: Plan, job: Subject | SiteJobSpec) -> dict[str, Any]:
+    """Return everything that an approval of the job covers, as a JSON document."""
     document = plan.model_dump(mode="json", by_alias=True, exclude={"job"})
     filters: dict[str, Any] = {}
     for rule in document["privacy"]["filters"]:
@@ -109,7 +108,7 @@ def _by_position(rows: Any) -> dict[str, Any]:
 
 
 def _revealing_fields(subject: Subject, approved: Plan) -> set[str]:
-    """Return the fields whose change can reveal more than the approved plan, by their names in `_settings`."""
+    """Return the fields whose change can reveal more than the approved plan, by their names in `all_settings`."""
     required_filters = subject.policy.privacy.required_filters if subject.policy else ()
     unapproved = unapproved_fields(subject.plan, approved, required_filters)
     fields = {field for field in unapproved if effect_of(field).disclosure is not Disclosure.SIGNED}
@@ -133,18 +132,8 @@ def _describe(change: _Change) -> str:
     if name.startswith(_CODE) or isinstance(before, dict) or isinstance(now, dict):
         what = f"the code file {name.split('.', 3)[3]}" if name.startswith(_CODE) else name
         return f"{what} {'is new' if before is None else 'was removed' if now is None else 'has changed'}"
-    was, text = _text(before), _text(now)
-    # Long values are shown from just before their first difference.
-    is_long = max(len(was), len(text)) > _MAX_VALUE_LENGTH
-    first = next((index for index, (old, new) in enumerate(zip_longest(was, text)) if old != new), 0)
-    start = max(0, first - _MAX_VALUE_LENGTH // 4) if is_long else 0
-    return f"{name}: was {_cut(was, start)}, is {_cut(text, start)}"
+    return f"{name}: was {_text(before)}, is {_text(now)}"
 
 
 def _text(value: Any) -> str:
     return "not set" if value is None else json.dumps(value, ensure_ascii=False)
-
-
-def _cut(text: str, start: int) -> str:
-    end = start + _MAX_VALUE_LENGTH
-    return f"{'…' if start else ''}{text[start:end]}{'…' if len(text) > end else ''}"

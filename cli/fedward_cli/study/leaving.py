@@ -127,9 +127,8 @@ def _noisy_scores(account: Account) -> Iterator[Leaving]:
         if leaves:
             is_test = split == "test"
             times = allowance.noise.releases(is_test=is_test)
-            first, *others = noisy_metrics(plan, is_test=is_test)
-            more = f" and {len(others)} more" if others else ""
-            what = f"Scores on your {split} patients: counts and sums for {first}{more}"
+            metrics = ", ".join(noisy_metrics(plan, is_test=is_test))
+            what = f"Scores on your {split} patients: counts and sums for {metrics}"
             yield Leaving(what, f"at most {_times(times)}", protection, ("noisy",), times)
 
 
@@ -298,8 +297,5 @@ def _profiles(plan: Plan) -> str:
             "gradients. These, and the model's weights, can show who took part"
         )
     if plan.training.coarse_profile:
-        return (
-            f"rounded means of {FEWEST_PROFILED_PATIENTS} or more patients (before version 0.7, also exact validation "
-            "averages), which can still hint at who took part"
-        )
-    return "the model's mean confidence and, while your site has version 0.5, a covariance that shows who took part"
+        return f"rounded means of {FEWEST_PROFILED_PATIENTS} or more patients, which can still hint at who took part"
+    return "the model's mean confidence"

@@ -69,15 +69,15 @@ def as_text(review: Review, *, is_short: bool = False) -> str:
     )
     if review.warnings:
         lines += ["", "Warnings, most serious first", *_bullets(review.warnings)]
-    if review.appendix and not is_short:
-        lines += ["", "In full", *_rows(review.appendix)]
+    if not is_short:
+        lines += ["", f"To read every setting{' and the code' if review.code else ''}, add --html FILE."]
     if review.code and not is_short:
-        lines += ["", "To read the code, add --code DIR or --html FILE."]
+        lines += ["To write the code to files, add --code DIR."]
     return "\n".join(lines)
 
 
 def as_html(reviews: Sequence[Review]) -> str:
-    """Return a page without scripts or links. Printed, each review fills two sheets, and the code follows.
+    """Return a page without scripts or links. Printed, each review has two sheets, and settings and code follow.
 
     For a whole study, the first sheet has a back with what is covered, and the signature.
     """

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from fedward_cli.errors import visible
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
 from fedward_cli.study import budgets, coverage, demands, earlier_groups, first_sheet, own_split
-from fedward_cli.study.differences import JobChanges, compare
+from fedward_cli.study.differences import JobChanges, all_settings, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
 from fedward_cli.tasks import commands_of
@@ -21,7 +24,6 @@ from fedward_protocol.privacy.utility import filter_warning, learning_warning
 Row = first_sheet.Row
 
 _NEVER_LEAVES = "Scans, ground-truth files, patient names, file names and logs do not leave"
-_MAX_LISTED = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +38,7 @@ class Review:
         facts: What follows from the plan and the hospital's policy.
         stays: A sentence on which data do not leave the hospital.
         warnings: The warnings about the job, the gravest first.
-        appendix: The full versions of the lists that are shortened in `facts`.
+        settings: Every setting that the approval covers, as JSON, without the code.
         code: The researcher's files by path.
         opening: The first sheet's rows on who receives what, the worst case, and what can be undone.
         for_patients: The first sheet's account of protection and retention.
@@ -56,7 +58,7 @@ class Review:
     leaving: Sequence[Leaving]
     stays: str
     warnings: Sequence[str]
-    appendix: Sequence[Row]
+    settings: str
     code: Mapping[str, str]
     opening: Sequence[Row] = ()
     for_patients: Sequence[Row] = ()
@@ -83,7 +85,6 @@ def review(subject: Subject) -> Review:
         has_open_network=bool(subject.open_network),
         declares_patients=subject.inspected.declares_patients if subject.inspected else None,
     )
-    lists = {"Other sites": [site for site in plan.sites if site != subject.site]}
     facts = {
         "Asked by": f'the research team "{plan.job.namespace}" of the federation {plan.federation}',
         "Data": _data(subject),
@@ -91,7 +92,7 @@ def review(subject: Subject) -> Review:
         "Program": _program(subject),
         "Privacy loss": "; ".join([*claims.privacy_loss(account), *budgets.remaining(subject)]),
         "Resources": demands.resources(subject),
-        "Other sites": _listed(lists["Other sites"]) or "none",
+        "Other sites": ", ".join(site for site in plan.sites if site != subject.site) or "none",
     }
     if split := own_split.describe_split(subject):
         facts["Your split"] = split
@@ -100,7 +101,6 @@ def review(subject: Subject) -> Review:
     if placement := "; ".join(demands.placement(subject)):
         facts["Placement"] = placement
     if compared := compare(subject):
-        lists["Other differences"] = compared.others
         facts["Differences"] = _differences(compared)
     warnings = list(_warnings(subject, account, compared))
     return Review(
@@ -114,7 +114,7 @@ def review(subject: Subject) -> Review:
         leaving=list(what_leaves(account)),
         stays=_stays(account),
         warnings=warnings,
-        appendix=[(name, "; ".join(whole)) for name, whole in lists.items() if len(whole) > _MAX_LISTED],
+        settings=_settings(subject),
         code=_code(plan),
         opening=first_sheet.opening(account),
         for_patients=[("Data", _data(subject)), *first_sheet.for_patients(subject, account)],
@@ -146,7 +146,7 @@ def _purpose(account: Account) -> str:
         return (
             f"This job runs the researcher's own program on {data}, to {verb} a model whose task Fedward cannot check."
         )
-    return f"This job uses {data} to {verb} a model that {commands.purpose(plan, _listed)}."
+    return f"This job uses {data} to {verb} a model that {commands.purpose(plan)}."
 
 
 def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[str]:
@@ -179,10 +179,17 @@ def _code(plan: Plan) -> dict[str, str]:
     return dict(plan.model.bundle.files) if plan.model.bundle else {}
 
 
+def _settings(subject: Subject) -> str:
+    document = all_settings(subject.plan, subject)
+    for source in filter(None, (document["model"].get("script"), document["model"].get("bundle"))):
+        source["files"] = list(source["files"])  # the review shows their texts as code
+    return json.dumps(document, indent=2, ensure_ascii=False)
+
+
 def _differences(compared: JobChanges) -> str:
-    """Describe the differences from an approved job: all that may weaken privacy, and the first few others."""
+    """Describe the differences from an approved job, beginning with those that may weaken privacy."""
     parts = [f"May protect less: {'; '.join(compared.weakenings)}"] if compared.weakenings else []
-    parts += [f"Others: {_listed(compared.others, '; ')}"] if compared.others else []
+    parts += [f"Others: {'; '.join(compared.others)}"] if compared.others else []
     return f"from {compared.job}, which you approved. {'. '.join(parts) or 'None'}"
 
 
@@ -213,7 +220,7 @@ def _data(subject: Subject) -> str:
     if plan.data.is_unlabelled:
         text += ". The job uses scans with and without labels, which can be more than your inspection has counted"
     if commands := commands_of(plan):
-        text += f". Scans: {_listed(plan.data.modalities)}. {commands.labels(plan, _listed)}"
+        text += f". Scans: {', '.join(plan.data.modalities)}. {commands.labels(plan)}"
     return text
 
 
@@ -221,7 +228,7 @@ def _patients(account: Account) -> str:
     plan = account.plan
     if plan.model.bundle:
         return (
-            f"those whom the bundle lists. From release 0.6, Fedward removes those in {OPT_OUT_FILE} from its lists, "
+            f"those whom the bundle lists. Fedward removes those in {OPT_OUT_FILE} from its lists, "
             "or stops the site. The bundle's own code can open all files in the folder"
         )
     chosen = f"everyone in the dataset when the job first starts, except those listed in {OPT_OUT_FILE}"
@@ -252,8 +259,8 @@ def _program(subject: Subject) -> str:
     lines = sum(len(text.splitlines()) for text in files.values())
     size = f"{len(files)} file{'' if len(files) == 1 else 's'}, {lines} lines" if files else "inside the image"
     if model.script:
-        arguments = f" {' '.join(model.script.args)}"[:200].rstrip()
-        text = f"the researcher's own code ({size}), started as {model.script.entry}{arguments}"
+        command = visible(shlex.join([model.script.entry, *model.script.args]))
+        text = f"the researcher's own code ({size}), started as {command}"
     elif model.bundle:
         text = f"the researcher's MONAI bundle, which can contain any code ({size})"
     else:
@@ -283,7 +290,7 @@ def _warnings(subject: Subject, account: Account, compared: JobChanges | None) -
         yield f"Your policy sets no minimum group size (privacy.minCases), so a single patient's {what} can be sent."
     if plan.data.patient_pattern:
         yield (
-            f"The job reads patient IDs from case names with {plan.data.patient_pattern[:60]}. If that fails, and "
+            f"The job reads patient IDs from case names with {plan.data.patient_pattern}. If that fails, and "
             "your dataset declares no patient IDs, minCases and ε protect cases rather than patients."
         )
     yield from budgets.problems(subject, account)
@@ -313,8 +320,3 @@ def _warnings_about_learning(subject: Subject, account: Account) -> Iterator[str
         yield f"With the filters that run at your site, {warning}."
     if added := added_filter_warning(plan, [each.name for each in account.allowance.filters]):
         yield f"Let the researcher know that {added.statement}."
-
-
-def _listed(names: Sequence[str], separator: str = ", ") -> str:
-    more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
-    return separator.join(names[:_MAX_LISTED]) + more

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from fedward_cli.records import Classification, ClassifiedTarget
@@ -29,15 +28,15 @@ def _settings(plan: Plan) -> str:
     return f"{method}; {'; '.join(map(classifier.show_target, plan.data.targets or ()))}"
 
 
-def _classes(plan: Plan, listed: Callable[[list[str]], str]) -> str:
-    return f"Classes: {listed([classifier.show_target(target) for target in plan.data.targets or ()])}"
+def _classes(plan: Plan) -> str:
+    return f"Classes: {'; '.join(classifier.show_target(target) for target in plan.data.targets or ())}"
 
 
-def _purpose(plan: Plan, listed: Callable[[list[str]], str]) -> str:
-    source = f"what a scan's mask marks as {listed([plan.data.lesion])}" if plan.data.lesion else "a scan"
+def _purpose(plan: Plan) -> str:
+    source = f"what a scan's mask marks as {plan.data.lesion}" if plan.data.lesion else "a scan"
     if plan.data.classifies_patients:
         source += ", averaged over each patient's scans"
-    return f"predicts {listed([target.name for target in plan.data.targets or ()])} from {source}"
+    return f"predicts {', '.join(target.name for target in plan.data.targets or ())} from {source}"
 
 
 def _cautions(plan: Plan) -> list[str]:

@@ -25,13 +25,12 @@ class TaskCommands:
 
     Attributes:
         settings: Returns the main settings that were configured automatically.
-        labels: Returns what a hospital's labels are used for. Its second argument joins the names of regions or
-            targets into a phrase.
+        labels: Returns what a hospital's labels are used for.
         describe: Returns the task's section of `result.json`, given the decision thresholds that the hub chose.
         write_bundle: Writes the final model in the form in which it is passed on.
         prediction: What `fedward predict` writes for each scan.
         prediction_folder: The folder name that is suggested for `fedward predict --out`.
-        purpose: Returns the words after "a model that". It takes the same arguments as `labels`.
+        purpose: Returns the words after "a model that".
         cautions: Returns the task's own warnings about what its updates reveal without noise.
         if_untrained: Returns the task's own remedy for a final model that still has its initial weights; may be empty.
         unused_fields: Returns the paths of fields that apply to the task, but have no effect on this plan.
@@ -41,12 +40,12 @@ class TaskCommands:
     """
 
     settings: Callable[[Plan], str]
-    labels: Callable[[Plan, Callable[[list[str]], str]], str]
+    labels: Callable[[Plan], str]
     describe: Callable[[Plan, Thresholds], TaskRecord]
     write_bundle: Callable[[Folder, Plan, Thresholds], None]
     prediction: str
     prediction_folder: str = "results"
-    purpose: Callable[[Plan, Callable[[list[str]], str]], str] = lambda *_: "predicts your labels from scans"
+    purpose: Callable[[Plan], str] = lambda _: "predicts your labels from scans"
     cautions: Callable[[Plan], list[str]] = lambda _: []
     unused_fields: Callable[[Plan], set[str]] = lambda _: set()
     note_data: Callable[[Path, Plan, Iterable[Path]], None] = lambda *_: None

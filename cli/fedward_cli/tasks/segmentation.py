@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,12 +21,12 @@ def _settings(plan: Plan) -> str:
     return f"patch {' × '.join(map(str, plan.training.patch))}, {step}"
 
 
-def _outlines(plan: Plan, listed: Callable[[list[str]], str]) -> str:
-    return f"Ground-truth labels: {listed(list(plan.data.regions or ['tumour']))}"
+def _outlines(plan: Plan) -> str:
+    return f"Ground-truth labels: {', '.join(plan.data.regions or ['tumour'])}"
 
 
-def _purpose(plan: Plan, listed: Callable[[list[str]], str]) -> str:
-    return f"segments (outlines) these structures in scans: {listed(spelt_out(plan.data.region_names))}"
+def _purpose(plan: Plan) -> str:
+    return f"segments (outlines) these structures in scans: {', '.join(spelt_out(plan.data.region_names))}"
 
 
 def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:

@@ -411,7 +411,7 @@ class SitePolicySpec(Resource):
         ge=0,
         le=1000,
         description="Number of completed jobs of each namespace at the hub whose models the site keeps (fedward "
-        "models); 10 if left out. With 0 it receives no more. A change restarts running trainers",
+        "models); all if left out. With 0 it receives no more. A change restarts running trainers",
     )
     keep_case_scores: bool | None = Field(
         None,

@@ -658,7 +658,7 @@ spec:
               keepModels:
                 type: integer
                 description: Number of completed jobs of each namespace at the hub whose models the site keeps (fedward models);
-                  10 if left out. With 0 it receives no more. A change restarts running trainers
+                  all if left out. With 0 it receives no more. A change restarts running trainers
                 minimum: 0
                 maximum: 1000
               keepCaseScores:

@@ -90,11 +90,11 @@ def test_local_layers_without_noise_reach_the_hub_through_the_scores(private):
     assert ("local layers" in found.guarantee.split("nothing limits")[1]) == (private is None)
 
 
-def test_the_page_counts_the_regions_whose_noisy_test_scores_leave():
+def test_the_page_names_the_regions_whose_noisy_test_scores_leave():
     plan = changed(segmentation(None), evaluation={"noise": {"epsilon": 3}}, data={"testFraction": 0.2})
     plan = changed(plan, data={"regions": {"liver": ["liver"], "tumour": ["tumour"]}})
     listed = [each.what for each in review(subject(plan)).leaving]
-    assert "Scores on your test patients: counts and sums for dice and 2 more" in listed
+    assert "Scores on your test patients: counts and sums for dice, dice_liver, dice_tumour" in listed
 
 
 def test_another_seed_exposes_other_patients_of_a_private_job_with_exact_scores():
