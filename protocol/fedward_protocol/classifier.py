@@ -21,6 +21,14 @@ SOLVER = "solver."
 """The prefix of a linear head's tensors that only training needs."""
 SOLVER_MEMORY = 32
 """The number of earlier steps that L-BFGS keeps."""
+SOLVER_STEPS = "solver.steps"
+SOLVER_CHANGES = "solver.changes"
+"""The tensor with the change of the gradient in each of the last L-BFGS steps.
+
+It leaves out the weight penalty, so that it stays valid when the penalty changes.
+"""
+CHANGED_HEAD_COPIES = 6
+"""How many of the `HEAD_COPIES` change in a round: all but the older rows of the solver's history."""
 HEAD_COPIES = 2 * SOLVER_MEMORY + 4
 """How many arrays of a linear head's size a model with that solver has: steps, gradients, and the head itself."""
 MULTI_LEVEL_DEPTH = -LEVELS[0]
@@ -124,6 +132,19 @@ def fallback_round(plan: Plan) -> int | None:
 def has_exact_head(plan: Plan) -> bool:
     """Return whether a job fits a linear head with L-BFGS, whose history is then stored as part of the model."""
     return plan.model.is_built_in and bool(plan.training.penalties)
+
+
+def history_row(round_number: int) -> int:
+    """Return the row of the L-BFGS history, a ring buffer, that a round overwrites."""
+    return round_number % SOLVER_MEMORY
+
+
+def changed_rows(plan: Plan, round_number: int) -> dict[str, int]:
+    """Return the tensors of which a round changes only one row, each with that row. Masked updates omit the others."""
+    clears_history = round_number == 1 and plan.model.initial is not None
+    if not has_exact_head(plan) or clears_history:
+        return {}
+    return dict.fromkeys((SOLVER_STEPS, SOLVER_CHANGES), history_row(round_number))
 
 
 def classes_of(data: Data) -> list[tuple[str, ...]]:

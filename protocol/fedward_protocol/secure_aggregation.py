@@ -29,6 +29,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from numpy.typing import NDArray
 
+from fedward_protocol.classifier import changed_rows
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
@@ -303,6 +304,27 @@ class FixedPoint:
         `samples` is the sum of the sites' weights.
         """
         return total.view(np.int32) * np.float32(self._units[name] * self._reference_weight / samples)
+
+
+def sent_spans(plan: Plan, layout: Layout, round_number: int) -> dict[str, range]:
+    """Return the tensors of which the adaptive encoding sends only a part, each with the flat indices of that part.
+
+    The parts follow from the plan, so they reveal nothing, and the hub cannot choose them.
+    """
+    spans = {}
+    for name, row in changed_rows(plan, round_number).items():
+        if name in layout.offsets:
+            size = math.prod(layout.spec(name).shape[1:])
+            spans[name] = range(row * size, (row + 1) * size)
+    return spans
+
+
+def within_span(values: Values, start: int, span: range | None) -> Values:
+    """Set to zero what lies outside of `span` in a block that begins at the index `start`, and return the block."""
+    if span is not None:
+        values[: max(0, span.start - start)] = 0
+        values[max(0, span.stop - start) :] = 0
+    return values
 
 
 def word(number: int) -> Words:

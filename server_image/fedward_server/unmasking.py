@@ -52,6 +52,7 @@ class UnmaskedMean:
         ranges = masking.exponents(model, plan)
         self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges, is_adaptive=masking.is_adaptive)
         first = arrived[0][0]
+        self._spans = secagg.sent_spans(plan, model.layout, first.round) if masking.is_adaptive else {}
         context = secagg.round_context(plan, first.attempt, first.round, masking.repeat)
         shared = secagg.update_context(context, digest, ranges, is_adaptive=masking.is_adaptive)
         try:
@@ -100,7 +101,7 @@ class UnmaskedMean:
         for file in self._files:
             total += file.read(name, start, stop).view(np.uint32)
         secagg.apply_masks(self._masks, total, self._numbers.word(name, start))
-        mean = self._numbers.decode(name, total, self.weight)
+        mean = secagg.within_span(self._numbers.decode(name, total, self.weight), start, self._spans.get(name))
         if is_variance(name):
             # Rounding must not take a variance of nearly zero below it, where batch normalisation gives NaN.
             lowest = -self._model.read(name, start, stop)

@@ -12,12 +12,14 @@ from pathlib import Path
 from rich.filesize import decimal
 
 from fedward_protocol.advice import Advice
+from fedward_protocol.classifier import SOLVER_MEMORY, changed_rows
 from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
 from fedward_protocol.encodings.patches import MOST_CHANGED
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
 from fedward_protocol.plan.transport import is_rounded
+from fedward_protocol.secure_aggregation import sent_spans
 from fedward_protocol.tensors import Layout, blocks
 from fedward_protocol.tied_tensors import unsent_aliases
 
@@ -65,7 +67,9 @@ def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filte
     has_noisy_copies = any(noisy)
     if plan.aggregation.is_secure:
         unsent = unsent_aliases(layout, plan.model).keys()
-        uploads = [sum(layout.spec(name).nbytes for name in shared - unsent)] * len(chains)
+        spans = sent_spans(plan, layout, round_number=2)
+        values = sum(len(spans[name]) if name in spans else layout.spec(name).size for name in shared - unsent)
+        uploads = [4 * values] * len(chains)
         if unsent:
             has_noisy_copies = False  # the hub gives each alias the values of its tensor
     else:
@@ -107,6 +111,7 @@ def _update(plan: Plan, model: FirstModel, filters: Sequence[Filter]) -> Shares:
     filtered = sizes.keys() - frozen_tensors(model.layout, plan.model)
     unshared = unshared_tensors(model.layout, plan.model)
     shares = dict.fromkeys(filtered - unshared - model.frozen, 1.0)
+    shares |= dict.fromkeys(changed_rows(plan, round_number=2).keys() & shares.keys(), 1 / SOLVER_MEMORY)
     for rule in filters:
         match rule:
             case GaussianNoise():

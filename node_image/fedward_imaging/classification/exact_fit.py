@@ -22,7 +22,7 @@ from fedward_imaging.classification import head
 from fedward_imaging.classification.feature_rows import FeatureRows
 from fedward_imaging.classification.head_check import DEFAULT_LIMIT
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, log_losses, residuals
-from fedward_protocol.classifier import SOLVER_MEMORY, rounds_per_penalty
+from fedward_protocol.classifier import SOLVER_CHANGES, SOLVER_MEMORY, SOLVER_STEPS, history_row, rounds_per_penalty
 from fedward_protocol.linear_head import (
     GRADIENT,
     MEAN,
@@ -36,15 +36,9 @@ from fedward_protocol.linear_head import (
 _ANCHOR = "solver.anchor"
 """The tensor with the head's coefficients after the last L-BFGS step that was accepted."""
 _ANCHOR_GRADIENT = "solver.anchor_gradient"
-_STEPS = "solver.steps"
-_CHANGES = "solver.changes"
-"""The tensor with the change of the gradient in each of the last L-BFGS steps.
-
-It leaves out the weight penalty, so that it stays valid when the penalty changes.
-"""
 
 _MAX_STEP_LENGTH = 0.5
-"""The largest Euclidean length of a step. Secure aggregation accepts changes of up to 1 in a tensor of zeros."""
+"""The largest Euclidean length of a step. With a site of 0.12, a masked tensor of zeros may change by 1."""
 _MIN_STEP_LENGTH = 1e-6
 """Shorter steps change the gradient by little more than its rounding errors."""
 _OVERSHOOT = 0.9
@@ -55,7 +49,7 @@ def first_tensors(features: int, logits: int) -> Tensors:
     """Return the initial tensors of the head and of the solver."""
     shape = (logits, features + 1)
     solver = {name: np.zeros(shape, np.float32) for name in (GRADIENT, _ANCHOR, _ANCHOR_GRADIENT)}
-    memory = {name: np.zeros((SOLVER_MEMORY, *shape), np.float32) for name in (_STEPS, _CHANGES)}
+    memory = {name: np.zeros((SOLVER_MEMORY, *shape), np.float32) for name in (SOLVER_STEPS, SOLVER_CHANGES)}
     return head.first_head(features, logits) | {SQUARES: np.ones(features, np.float32)} | solver | memory
 
 
@@ -102,7 +96,7 @@ class ExactFit:
         if round_number == 1:
             self._start(tensors)
         elif round_number > 2:
-            _advance(tensors, penalty, slot=round_number % SOLVER_MEMORY, is_first=round_number == 3)
+            _advance(tensors, penalty, slot=history_row(round_number), is_first=round_number == 3)
         coefficients = head.coefficients_of(tensors)
         gradient = np.zeros(coefficients.shape)
         loss = 0.0
@@ -141,7 +135,7 @@ class ExactFit:
 
         A model that starts from `model.initial` may still hold the history of another job.
         """
-        for name in (_STEPS, _CHANGES):
+        for name in (SOLVER_STEPS, SOLVER_CHANGES):
             tensors[name][...] = 0
         tensors[MEAN][...] = self._moment(1)
         tensors[SQUARES][...] = self._moment(2)
@@ -170,8 +164,8 @@ def _advance(tensors: Tensors, penalty: float, slot: int, *, is_first: bool) -> 
     step = point - anchor
     change = gradient - anchor_gradient
     is_informative = not is_first and _is_possible(step, change)
-    tensors[_STEPS][slot] = step if is_informative else 0
-    tensors[_CHANGES][slot] = change if is_informative else 0
+    tensors[SOLVER_STEPS][slot] = step if is_informative else 0
+    tensors[SOLVER_CHANGES][slot] = change if is_informative else 0
     descent = -np.vdot(anchor_gradient + penalties * anchor, step)
     has_overshot = is_informative and np.vdot(gradient + penalties * point, step) > _OVERSHOOT * abs(descent)
     if not has_overshot:
@@ -181,7 +175,7 @@ def _advance(tensors: Tensors, penalty: float, slot: int, *, is_first: bool) -> 
     tensors[_ANCHOR_GRADIENT][...] = anchor_gradient
 
     newest_first = [(slot - age) % SOLVER_MEMORY for age in range(SOLVER_MEMORY)]
-    pairs = [(tensors[_STEPS][each].astype(np.float64), tensors[_CHANGES][each]) for each in newest_first]
+    pairs = [(tensors[SOLVER_STEPS][each].astype(np.float64), tensors[SOLVER_CHANGES][each]) for each in newest_first]
     penalised = [(step, change + penalties * step) for step, change in pairs if _is_possible(step, change)]
     direction = _newton_direction(anchor_gradient + penalties * anchor, penalised, penalty)
     shortening = _MAX_STEP_LENGTH / max(float(np.linalg.norm(direction)), _MAX_STEP_LENGTH)

@@ -25,7 +25,7 @@ from fedward_autoconfig.segmentation.topology import Topology
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S, weight_bytes
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_protocol.classifier import (
-    HEAD_COPIES,
+    CHANGED_HEAD_COPIES,
     architecture_of,
     has_exact_head,
     has_volumes,
@@ -156,7 +156,7 @@ def site_traffic(plan: Plan, site: Statistics) -> Traffic | None:
     names = 2 if row.fits_stages else 1  # a DynUNet's file lists each layer twice
     first = names * weights * weight_bytes("fp32")
     if has_exact_head(plan):
-        weights = HEAD_COPIES * sum(logit_counts(plan.data)) * head_inputs(plan)
+        weights = CHANGED_HEAD_COPIES * sum(logit_counts(plan.data)) * head_inputs(plan)
     elif trains_only_a_linear_head(plan):
         return Traffic(first, 0, 0)  # without a solver's memory, a head is negligible beside its backbone
     elif row.has_frozen_blocks:

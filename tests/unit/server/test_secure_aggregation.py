@@ -11,7 +11,8 @@ from tests.unit.server import journaled_runs
 from tests.unit.server.aggregator_bench import Bench, ManualClock
 from tests.unit.server.masking_sites import Site
 
-from fedward_protocol.plan import FedAvg, Rounds
+from fedward_imaging.classification import exact_fit
+from fedward_protocol.plan import FedAvg, Model, Rounds, Training
 from fedward_protocol.reasons import Reason
 from fedward_protocol.tensors import TensorFile, read_tensors, write_tensors
 from fedward_protocol.tied_tensors import header_with_aliases
@@ -43,6 +44,33 @@ async def test_a_built_in_task_sends_a_tied_tensor_once_beside_a_site_that_sends
         (tmp_path / "next").write_bytes(await central.fetch(train.model))
     for values in read_tensors(tmp_path / "next").values():
         np.testing.assert_allclose(values, 1.4, atol=1e-5)
+
+
+async def test_a_linear_head_sends_only_the_new_rows_of_its_history(tmp_path):
+    tensors = exact_fit.first_tensors(features=2000, logits=2)
+    write_tensors(tmp_path / "initial.safetensors", tensors)
+    changes = {"model": Model(task="classification"), "training": Training(penalties=(0.1,))}
+    rounds = ROUNDS.model_copy(update={"count": 6})
+    bench = Bench(tmp_path, ManualClock(), sites=SITES[:3], rounds=rounds, aggregation=FedAvg(secure=True), **changes)
+    random = np.random.default_rng(0)
+    classes = np.arange(12)[:, None] % 2
+    fits = [exact_fit.ExactFit(random.normal(classes, 1, (12, 2000)).astype("f4"), classes, [2]) for _ in range(3)]
+
+    async with bench.running(), AsyncExitStack() as stack:
+        sites = [await stack.enter_async_context(Site(bench, name)) for name in SITES[:3]]
+        for number in range(1, 6):
+            trained = [{name: values.copy() for name, values in tensors.items()} for _ in sites]
+            for site, fit, own in zip(sites, fits, trained, strict=True):
+                fit.take_round(own, number, 0.1)
+                update = {name: own[name] - tensors[name] for name in own}
+                nbytes = await site.submit_filtered(await site.instruction("train"), update)
+                # Six copies of the head, and two statistics of each feature. The whole model has 1.1 MB.
+                assert nbytes < 1.15 * 4 * (6 * 2 * 2001 + 2 * 2000)
+            await bench.until(lambda state, number=number: state.round > number)
+            tensors = read_tensors(bench.job.models.path(number))
+            for name, values in tensors.items():
+                np.testing.assert_allclose(values, np.mean([own[name] for own in trained], 0), atol=2e-5, err_msg=name)
+    assert tensors["solver.steps"].any()
 
 
 async def test_a_round_completes_without_a_site_that_is_lost_after_the_masks_are_agreed(tmp_path, initial):

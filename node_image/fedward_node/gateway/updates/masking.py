@@ -16,7 +16,7 @@ import math
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from shutil import rmtree
@@ -96,6 +96,7 @@ class MaskedUpdate:
         aliases: The tensors that the hub does not read. Omit them together with their masks: masked zeros would let a
             hub that names them to all sites but one read that site's values.
         report: None in the fixed encoding, which has `samples` and `weight` instead.
+        spans: The only part that is sent of some tensors. The rest is omitted with its masks too.
     """
 
     update: BlockSource
@@ -104,6 +105,7 @@ class MaskedUpdate:
     masks: Sequence[secagg.Mask]
     aliases: frozenset[str] = frozenset()
     report: MaskingReport | None = None
+    spans: Mapping[str, range] = field(default_factory=dict)
 
     @property
     def samples(self) -> int:
@@ -124,7 +126,8 @@ class MaskedUpdate:
         if self.report is not None and self.report.missing_bits:
             return np.zeros(stop - start, np.float32)
         words = self.numbers.encode(name, self.update.read(name, start, stop), self.cases)
-        return secagg.apply_masks(self.masks, words, self.numbers.word(name, start)).view("<f4")
+        secagg.apply_masks(self.masks, words, self.numbers.word(name, start))
+        return secagg.within_span(words.view("<f4"), start, self.spans.get(name))
 
 
 class Masking:
@@ -219,15 +222,14 @@ class Masking:
         if not is_adaptive:
             return MaskedUpdate(update, numbers, cases, masks, aliases)
 
-        weight = secagg.mask_weight(plan.aggregation.weight_of(cases), masks).hex()
-        if shared_noise.settings_of(plan):
-            # This update has only a part of the noise, so nothing about it may leave outside the sum.
-            return MaskedUpdate(update, numbers, cases, masks, aliases, MaskingReport(state.repeat, weight))
-        norm = _round_to_power_of_two(norm_of(update, model, weight_names(model)))
-        report = MaskingReport(state.repeat, weight, norm)
-        if state.repeat < secagg.MAX_REPEATS and (missing := numbers.missing_bits(update, cases)):
-            report = MaskingReport(state.repeat, norm=norm, missing_bits=missing)
-        return MaskedUpdate(update, numbers, cases, masks, aliases, report)
+        report = MaskingReport(state.repeat, secagg.mask_weight(plan.aggregation.weight_of(cases), masks).hex())
+        # An update with shared noise has only a part of it, so nothing about it may leave outside the sum.
+        if not shared_noise.settings_of(plan):
+            report = replace(report, norm=_round_to_power_of_two(norm_of(update, model, weight_names(model))))
+            if state.repeat < secagg.MAX_REPEATS and (missing := numbers.missing_bits(update, cases)):
+                report = replace(report, weight="", missing_bits=missing)
+        spans = secagg.sent_spans(plan, model, header.round)
+        return MaskedUpdate(update, numbers, cases, masks, aliases, report, spans)
 
     def peers(self, token: JobToken, round_number: int) -> dict[str, JsonValue]:
         """Return the sites that the round's masks were agreed with, and the SHA-256 of their certificates."""
