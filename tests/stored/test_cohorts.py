@@ -1,5 +1,7 @@
 """The cohorts and studies of every release keep their patients and their split."""
 
+import json
+
 import pytest
 from tests.loading import load
 from tests.stored import frozen
@@ -11,7 +13,7 @@ from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.study_cohorts import StudyCohorts
 from fedward_node.gateway.storage.study_subgroups import StudySubgroups
 from fedward_protocol.datasets.cohort import Cohort, Member
-from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
+from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder, DamagedCohortError
 from fedward_protocol.plan import Data, JobIdentity
 from fedward_protocol.wire.federation_pb2 import SingleCases
 
@@ -54,6 +56,17 @@ def test_a_patient_can_leave_a_cohort_and_nobody_else_moves(release, tmp_path, m
 
     assert split_under_another_seed(tmp_path / "north") == expected
     assert Cohort.parse(cohort.found.read_bytes()).patients_who_left() == 1
+
+
+def test_a_cohort_is_stored_with_its_number_and_a_higher_one_is_refused(tmp_path):
+    cohort = CohortFolder(frozen.restore("cohort", "0.12.0", tmp_path) / "cohort")
+    stored = json.loads(cohort.fixed.read_bytes())
+    assert json.loads(cohort.read_fixed().to_json()) == stored | {"version": 1}
+
+    cohort.fixed.write_text(json.dumps(stored | {"version": 2}))
+
+    with pytest.raises(DamagedCohortError, match="newer release"):
+        cohort.read_fixed()
 
 
 @pytest.mark.parametrize("release", frozen.samples("study"))

@@ -1,6 +1,9 @@
 """A job's cohort at one site: its cases and their split, fixed when the job first reads the data.
 
 A cohort holds no name. Cases, patients and contents are keyed hashes, and the gateway, which stores it, lacks the key.
+
+For the same reason, a stored cohort cannot be converted. Those without a number lack the fields that were added after
+them, and each field's default means "unknown".
 """
 
 from __future__ import annotations
@@ -9,7 +12,7 @@ import hashlib
 import hmac
 import unicodedata
 from collections.abc import Container, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, Field, TypeAdapter
@@ -22,6 +25,8 @@ KEY_FILE = "cohort-key"
 KEY_NBYTES = 32
 MOST_NBYTES = 64 << 20
 """The largest stored cohort: several hundred thousand cases."""
+_VERSION = 1
+"""Raise this only for a change that a reader cannot ignore. A reader refuses a higher number."""
 
 Part = Literal["training", "validation", "test", "unused"]
 """A case's split in a cohort. An unused case existed at the start, but was unreadable, a duplicate, or left out."""
@@ -62,10 +67,10 @@ class Member:
         image: the fingerprint of the case's scans at the job's start; empty if unknown or erased.
         label: the fingerprint of the case's labels at the job's start; empty if unknown or erased.
         has_left: the patient has opted out since the job's start. That is never undone.
-        patient_names: further names and spellings of the patient; see `cohort_names`. Cohorts up to 0.8 have none.
+        patient_names: further names and spellings of the patient; see `cohort_names`. Empty if unknown.
         case_names: the same for the case, its scans and their folder.
-        content: the `sealed` digest of the scans, spacing, channel names and named labels at the job's start. Cohorts
-            up to 0.11 have none.
+        content: the `sealed` digest of the scans, spacing, channel names and named labels at the job's start; empty
+            if unknown or erased.
         latest: the same when the case was last read; empty if that equals `content`.
         spacing: the fingerprint of the voxels' size at the job's start; empty if unknown or erased.
     """
@@ -122,6 +127,7 @@ class Cohort:
         earlier: the members of the jobs whose model this job continues; empty once the cohort is fixed.
         study: the members of the first job under the same approval of a study; empty once the cohort is fixed.
         altered: the cases that were missing, or had other scans or labels, when the data were last read.
+        version: the number of the format in which the cohort was stored; 0 if it has none.
     """
 
     key: Pseudonym = ""
@@ -130,6 +136,7 @@ class Cohort:
     earlier: tuple[Member, ...] = ()
     study: tuple[Member, ...] = ()
     altered: tuple[Pseudonym, ...] = ()
+    version: Annotated[int, Field(ge=0, le=_VERSION)] = field(default=0, compare=False)
 
     @classmethod
     def parse(cls, text: bytes) -> Cohort:
@@ -137,11 +144,13 @@ class Cohort:
         return _COHORT.validate_json(text)
 
     def to_json(self) -> bytes:
-        return _COHORT.dump_json(self, exclude_defaults=True)
+        return _COHORT.dump_json(replace(self, version=_VERSION), exclude_defaults=True)
 
     def digest(self) -> str:
         """Return the SHA-256 of the key's ID and the members. It changes when a patient opts out."""
-        return hashlib.sha256(Cohort(self.key, self.members).without_other_names().to_json()).hexdigest()
+        # Audit logs record this digest, so it covers neither the format's number nor fields that were added later.
+        covered = Cohort(self.key, self.members).without_other_names()
+        return hashlib.sha256(_COHORT.dump_json(covered, exclude_defaults=True)).hexdigest()
 
     def cases(self, part: Part) -> int:
         return sum(member.part == part and not member.has_left for member in self.members)
@@ -168,7 +177,7 @@ class Cohort:
         return replace(self, members=tuple(members))
 
     def without_other_names(self) -> Cohort:
-        """Return the cohort as a program of a release up to 0.8 reports it: without other names and sealed contents."""
+        """Return the cohort with only the fields that every stored one has: no other names or sealed contents."""
         members = (
             Member(member.case, member.patient, member.part, member.image, member.label, member.has_left)
             for member in self.members
@@ -212,7 +221,7 @@ class Cohort:
     def has_other_cases_than(self, before: Cohort, part: Part) -> bool:
         """Return whether a case of a split has left, gone missing or returned since `before` was reported.
 
-        A first correction counts too, which is all that a program of a release up to 0.11 reports.
+        A first correction counts too, which is all that a cohort without sealed contents shows.
         """
         return bool(before.members) and self._intact_cases(part) != before._intact_cases(part)
 

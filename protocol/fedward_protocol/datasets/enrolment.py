@@ -45,7 +45,7 @@ class DamagedCohortError(RefusedError, ValueError):
     """The record of the patients whom a job has used cannot be parsed."""
 
     def __init__(self, path: Path) -> None:
-        cause = f"{path} is damaged, so it is unknown which patients the job has used"
+        cause = f"{path} is damaged or of a newer release, so it is unknown which patients the job has used"
         super().__init__(Reason.MALFORMED, cause, "restore the file from a backup, or train again")
 
 
@@ -110,7 +110,7 @@ class Candidate:
         label: a fingerprint that changes when the labels change; empty if that cannot be known.
         aliases: other names of the case or its patient, which an opt-out can use.
         files: the case's files, whose names an opt-out can use too.
-        former_name: the case's name in the cohort of a program that ran with a release up to 0.5.
+        former_name: the program's own name for the case, under which a stored cohort may list it.
         is_listed_for_test: the hospital has listed the patient for the test.
         is_held_out: the dataset's own split keeps the case from training.
         table_patient: the patient's name in a table, which an opt-out can use in place of `patient`.
@@ -536,7 +536,8 @@ class Enrolment:
         has_other_spacing = bool(member.spacing) and member.spacing != now.spacing
         if has_other_spacing or (member.image and member.image != now.image):
             changed.append("scans")
-        labels = {self._label_fingerprint(case), self._pseudonym(case.label)}  # up to 0.4, without the case
+        # A stored fingerprint may cover the labels alone, without the case's name.
+        labels = {self._label_fingerprint(case), self._pseudonym(case.label)}
         if member.label and member.label not in labels:
             changed.append("labels")
         if has_contents and not changed:
