@@ -73,7 +73,7 @@ _HUB: Gauges = {
     "job_model_has_site": ("1 if that model was made in a round with the site, 0 if not", (*_JOB, "site")),
     "job_planned_epsilon": (
         "ε of a training or held-out patient after all planned rounds; infinite without noise, NaN if it depends on "
-        "the site; absent for a job planned before 0.4",
+        "the site; absent if the job's plan has no recorded loss",
         (*_JOB, "unit", "caveat"),
     ),
     "job_site_state": ("1 for the current state of a site in a running job", (*_JOB, "site", "state")),

@@ -55,7 +55,7 @@ class Receipt(_Stored):
         files: The files that the site has stored completely, by name.
         problem: The code of the reason why the model's file is not in `files`; empty if there is no problem.
         thresholds: A classifier's decision thresholds, by the key of a class.
-        sites: The sites that made the model; None if the hub or the gateway was older than release 0.11.
+        sites: The sites that made the model; None if they were not recorded.
     """
 
     version: Literal[1] = 1

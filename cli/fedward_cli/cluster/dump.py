@@ -62,7 +62,7 @@ def _check_record(job: Manifest) -> None:
         name = f"{job['metadata']['namespace']}/{job['metadata']['name']}"
         raise ClusterError(
             f"the job {name} lacks its annotation {naming.RECORD}, so it could not be restored; the hub's operator "
-            "writes it from release 0.3 on: check that it runs, and try again in a few seconds"
+            "writes it: check that it runs, and try again in a few seconds"
         )
 
 

@@ -118,8 +118,8 @@ def _aggregator_pod(name: str, namespace: str, run: Kubectl) -> Manifest:
     template = (claim["metadata"].get("annotations") or {}).get(naming.AGGREGATOR_POD)
     if template is None:
         raise ClusterError(
-            f"{name} has a volume, but no record of its aggregator, which hubs keep from 0.5 on; resume the job if it "
-            "is suspended, or else fetch a new job that names it in model.initial.job and has rounds.count: 0"
+            f"{name} has a volume, but no record of its aggregator; resume the job if it is suspended, "
+            "or else fetch a new job that names it in model.initial.job and has rounds.count: 0"
         )
     return dict(json.loads(template))
 

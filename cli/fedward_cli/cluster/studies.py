@@ -61,7 +61,7 @@ def list_studies(namespace: str | None, run: Kubectl = kubectl) -> Iterator[str]
         if job.kept_from:
             lines.append("The approved job is deleted.")
         if not outlasts_its_job(job):
-            lines.append("It was approved with version 0.9, and so also ends when that job is deleted.")
+            lines.append("It was approved on the terms that it also ends when that job is deleted.")
         lines.append(f"To end it: fedward decline {job.name} --study" + (f" -n {namespace}" if namespace else ""))
         yield "\n  ".join(lines)
 

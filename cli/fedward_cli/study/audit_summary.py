@@ -133,7 +133,7 @@ class Summary:
         job.statement = facts.get("study") or job.statement
         job.protection.add_terms(facts)
         job.has_cohort |= event == "cohort"
-        # Earlier releases have the approval only in the records of the job's trainer.
+        # A log without the event `approved` has the approval only in the records of the job's trainer.
         if facts.get("approved_by") and job.approver is None:
             job.history.append((time, f"Runs with the approval of {facts['approved_by']}."))
         job.approver = facts["by"] if event == "approved" else facts.get("approved_by", job.approver)
@@ -169,7 +169,8 @@ class Summary:
                 self._undeclared.add(period.dataset)
             period.unit = "case" if datasets & self._undeclared else "patient"
             period.has_unbounded_updates = bool(datasets & self._unbounded)
-            added = sum(sum(self._deltas.get(each, {}).values()) for each in datasets)  # as before release 0.7
+            # A gateway that recorded no total δ added up those of the jobs.
+            added = sum(sum(self._deltas.get(each, {}).values()) for each in datasets)
             period.spent_delta_of_patients = facts.get("reported_spent_delta") or added or None
         if any(facts.get(name) for name in ("metrics", "histograms", "noisy", "label_check")):
             protection.add_scores(facts)

@@ -47,7 +47,7 @@ def training_start(status: FederatedJobStatusDict) -> str | None:
         return released
     if status.get("state") == "Failed" and not status.get("round"):
         return status.get("completionTime")
-    return status.get("startTime")  # a hub before 0.10 has recorded no release
+    return status.get("startTime")  # the job's release was not recorded
 
 
 def status_of_site_job(site_job: Manifest) -> SiteJobStatusDict:

@@ -43,7 +43,7 @@ def write_losses(plan: Plan, image: str | None) -> str:
 
 
 def read_losses(annotation: str) -> tuple[PlannedLoss, ...]:
-    """Parse the privacy losses in an annotation; empty if it is damaged, or absent as before release 0.4."""
+    """Parse the privacy losses in an annotation; empty if it is damaged or absent."""
     try:
         losses = _Annotation.model_validate_json(annotation).losses
     except ValueError:

@@ -392,7 +392,7 @@ def is_approval_outdated(job: SiteJobView, spec: SiteJobSpec, accepted: Collecti
     """Return whether a job with the researcher's own code needs a new approval, because its network access has grown.
 
     That is so if `accepted`, the NetworkPolicies that the hospital tolerates, has gained one since the approval.
-    Releases before 0.6 recorded no list, so their approvals cover the one that the upgrade finds.
+    An approval without a recorded list covers the one that the operator first finds.
     """
     accepted_at_approval = job.status.get("acceptedNetworkPolicies", accepted)
     if set(accepted) <= set(accepted_at_approval):

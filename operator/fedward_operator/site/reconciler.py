@@ -241,7 +241,7 @@ class SiteJobReconciler:
 
     def _scope_of_approval(self, job: SiteJobView, cover: StudyApprovalDict | None) -> SiteJobStatusDict:
         """Return the fields of an approved job's status that say how far its approval goes, and where it comes from."""
-        # An empty list is written too, because a missing one marks an approval of an earlier release.
+        # An empty list is written too, because a missing one marks an approval whose list is unknown.
         fields: SiteJobStatusDict = {"acceptedNetworkPolicies": sorted(self._settings.accept_network_policy)}
         if study := studies.approved_study(job, self._now()):
             fields["approvedStudy"] = study
@@ -282,10 +282,7 @@ class SiteJobReconciler:
         self._caches.trainers.drop((trainer.namespace, trainer.name))
 
     async def _remove_withdrawn_study(self, job: SiteJobView) -> None:
-        """Remove a study's annotation that has outlasted the job's approval, so that a new one does not revive it.
-
-        `fedward decline` leaves it behind before version 0.9.
-        """
+        """Remove a study's annotation that has outlasted the job's approval, so that a new one does not revive it."""
         if job.approved_study and not job.approver:
             changes = {"metadata": {"uid": job.uid, "annotations": {naming.APPROVED_STUDY: None}}}
             await self._client.patch(kinds.SITE_JOB, self._settings.namespace, job.name, changes)

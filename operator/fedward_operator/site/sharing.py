@@ -37,7 +37,8 @@ def last_statistics(
     last = (before.last_statistics if before else None) or stored.get(dataset.name) or of_volume
     if last is None:
         return None
-    if last.min_cases is None:  # Release 0.8 stored neither of these.
+    if last.min_cases is None:
+        # This migrates a record that has neither its warnings nor its threshold.
         warnings = before.shared.warnings if before and before.shared else None
         last = last.model_copy(update={"warnings": warnings, "min_cases": min_cases if last.basis == basis else 0})
     return last.model_copy(update={"volume": volume})

@@ -25,7 +25,7 @@ from fedward_protocol.plan import Filter
 
 _MAX_NAMED_FIELDS = 6
 _LASTING = "/lasting"
-"""Ends the annotation since version 0.10. An approval without it was given on the terms that it ends with its job."""
+"""Ends the annotation. An approval without it was given on the terms that it ends with its job."""
 
 
 def study_annotation(digest: str, last_day: str) -> str:
@@ -136,7 +136,7 @@ def uncovered_fields(job: SiteJobView, approved: SiteJobView, required_filters: 
         return fields_outside(job, approved, required_filters)
     outside = fields_outside(job, approved, required_filters, may_protect_more=False)
     if conditions.holds(approved.status.get("conditions") or (), "Completed"):
-        # Automatic jobs have set this since 0.10. It moves nobody once the approved job has fixed the split.
+        # Automatic jobs set this by themselves. It moves nobody once the approved job has fixed the split.
         return [name for name in outside if name != "data.fitSplit"]
     return outside
 

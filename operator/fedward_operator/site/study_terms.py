@@ -50,7 +50,7 @@ def fields_outside(
     """Return the fields that put a job outside the study of an approved job; none if it belongs to that study.
 
     Args:
-        may_protect_more: Whether the approval covers a stronger protection. The sheet of 0.9 promised an equal one.
+        may_protect_more: Whether the approval covers a stronger protection. One that ends with its job does not.
 
     Raises:
         ValueError: This release cannot read one of the jobs.

@@ -137,7 +137,7 @@ def _file_spellings(path: str) -> Iterator[str]:
 
 
 def _letter_cases(name: str) -> set[str]:
-    """Return a name in the form that is stored, and in the usual others, because cohorts up to 0.8 have only one."""
+    """Return a name in the form that is stored, and in the usual others, for cohorts that record only one."""
     return {caseless(name), name, name.upper(), name.capitalize(), name.title()}
 
 

@@ -154,6 +154,6 @@ def altered_cases(cohort: Cohort) -> set[str]:
     """Return the cases that may be missing, or have other scans or labels than at the job's start."""
     changes = cohort.changes
     if not cohort.altered and (changes.missing or changes.changed_scans or changes.changed_labels):
-        # Releases up to 0.9 only counted these cases, so any case may be one of them.
+        # The cohort only counts these cases, so any case may be one of them.
         return {member.case for member in cohort.members}
     return set(cohort.altered)

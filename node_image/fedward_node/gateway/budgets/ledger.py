@@ -104,8 +104,8 @@ class Ledger:
     def reserve(self, token: JobToken, planned: JobLoss, round_cost: float | None = None) -> None:
         """Set aside what a job plans to spend of the patients' budget, until the job ends or its token expires.
 
-        A job that holds a reservation keeps it. So that running jobs go on, one that began to send without any, under
-        an earlier release or before the dataset had a budget, is not refused here either.
+        A job that holds a reservation keeps it. So that running jobs go on, one that began to send without any, such
+        as before the dataset had a budget, is not refused here either.
 
         Args:
             planned: the loss of the whole job, including what it has spent already.

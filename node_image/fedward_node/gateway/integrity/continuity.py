@@ -29,7 +29,7 @@ VOLUMES_LOST = (
 )
 
 VERSION = "gateway_version"
-"""The fact with which gateways from 0.6 on record their start."""
+"""The fact with which a gateway records its start. Those that did not compare ledger and log recorded none."""
 
 _ROUNDED_UP = 1 + 1e-6
 """More than the error of `gaussian_mu`, so that a cost that is read back is never below the original."""
@@ -105,8 +105,8 @@ def _is_empty(audit: Path) -> bool:
     return not any(path.stat().st_size for path in audit.glob("*.jsonl"))
 
 
-def is_of_earlier_release(ledger: Ledger, audit: Path) -> bool:
-    """Return whether no gateway of 0.6 or later has used the ledger or the audit log."""
+def was_never_compared(ledger: Ledger, audit: Path) -> bool:
+    """Return whether the ledger and the audit log were used only by gateways that did not compare them."""
     return ledger.note(Note.CHAIN) is None and not any(VERSION in each["facts"] for each in sealed_records(audit))
 
 

@@ -25,8 +25,8 @@ from fedward_node.gateway.integrity.continuity import (
     count_uncharged,
     find_obstacles,
     find_uncharged,
-    is_of_earlier_release,
     note_origin,
+    was_never_compared,
 )
 from fedward_node.gateway.integrity.policies import charge_missing
 from fedward_node.gateway.integrity.restored_patients import explain_undone_erasures
@@ -182,16 +182,16 @@ class GuardedLog:
         self.obstacle, self._retry_at = None, math.inf
 
     def _catch_up(self, ledger: Ledger, installation: Installation) -> bool:
-        """Add to the privacy ledger the ε of rounds that the audit log shows, but that an earlier release lost from it.
+        """Migrate a ledger that was never compared with the audit log: charge the rounds that only the log shows.
 
-        Return whether that was done. It is not if the loss did not happen under an earlier release, or if the log or
-        the ledger has another fault; an administrator must then repair it.
+        Return whether that was done. It is not if the two have been compared before, or if one of them has another
+        fault; an administrator must then repair it.
 
-        The earlier release went on sending updates after such a loss, so an upgrade must not stop the site.
+        The site has gone on sending updates after such a loss, so an upgrade must not stop it.
         """
         folder = self._paths.audit
         has_other_obstacle = any(find_obstacles(ledger, folder, installation, 0))
-        if has_other_obstacle or not is_of_earlier_release(ledger, folder) or find_damage(folder):
+        if has_other_obstacle or not was_never_compared(ledger, folder) or find_damage(folder):
             return False
         # The record is queued first, because nothing shows afterwards what the ledger has lacked.
         charged: dict[str, JsonValue] = dict(count_rounds(find_uncharged(ledger, sealed_records(folder))))

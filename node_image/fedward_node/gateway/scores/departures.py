@@ -120,7 +120,7 @@ class Departures:
         first = {"patients": size.patients, "missing": size.missing, counted: cases} | stored
         content = _identify_content(received, size)
         if not stored or not size.is_cohort_corrected:
-            # A record of 0.9 lacks the content, and its scores may have left before the correction.
+            # If a stored record lacks the content, its scores may have left before the correction.
             first.setdefault("content", content)
         if first != stored:
             write_file(record, json.dumps(first))

@@ -23,7 +23,7 @@ from fedward_protocol.plan import JobIdentity
 Append = Callable[[str, Mapping[str, JsonValue]], None]
 
 ERASURE_ID = "erasure"
-"""The fact that identifies an erasure on request in the audit log. Releases up to 0.8 recorded none."""
+"""The fact that identifies an erasure on request in the audit log. Without it, a restore cannot be noticed."""
 
 
 @dataclass(frozen=True, slots=True)

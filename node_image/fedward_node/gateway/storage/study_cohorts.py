@@ -92,7 +92,7 @@ class StudyCohorts:
     def _has_unreviewed_predecessor(self, token: JobToken, scope: StudyScope, cohort: Cohort) -> bool:
         """Return whether a job since the approval may have scored nearly the same patients as this cohort.
 
-        Release 0.9 did not record which jobs an approval covered, and a restore can lose that record.
+        The record of the jobs that an approval has covered may be missing, such as after a restore.
         """
         for job, lost in self._lost.read().items():
             if job != token.job.uid and lost.dataset == token.dataset and not self._store.cohort(job).members:
@@ -117,7 +117,7 @@ class StudyCohorts:
         return self._begun_with(scope.job, scope)
 
     def _begun_with(self, job: str, scope: StudyScope) -> _Study | None:
-        """Return the study of a job that fixed its cohort before the approval, or with release 0.9."""
+        """Return the study of a job that fixed its cohort before the approval, or whose study has no record."""
         cohort = self._store.cohort(job)
         if not cohort.members:
             return None

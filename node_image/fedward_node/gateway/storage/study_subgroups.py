@@ -37,7 +37,7 @@ class StudySubgroups:
         approved = self._record_of_groups(token.study.job)
         if not approved.exists():
             if self._departures.has_scored(token.study.job, "test"):
-                return False  # release 0.9 did not record the groups
+                return False  # scores have left for groups that were not recorded
             write_file(approved, digest)
         return approved.read_text() == digest
 
