@@ -13,7 +13,7 @@ from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.overrides import parse_override
-from fedward_cli.local.compare.trainings import Design
+from fedward_cli.local.compare.trainings import Design, run_folder_of
 from fedward_cli.local.compare.variants import DEFAULT_VARIANTS, FEDERATED, Variant
 from fedward_cli.local.overlap_warnings import record_near_copies
 from fedward_cli.local.run import run_local
@@ -90,12 +90,13 @@ def test_all_trainings_beside_a_private_one_have_its_split(tmp_path):
 def test_later_trainings_follow_a_run_that_began_with_divided_near_copies(tmp_path):
     by_name = splits_in(job_on({"north": write_pictures(tmp_path / "strangers", strangers())}))
     job = job_on({"north": write_pictures(tmp_path / "north", twins())})
-    run = Folder(tmp_path / "run")
+    run = Folder(run_folder_of(tmp_path / "out", FEDERATED, job.job.spec.seed, None))
     plan = configured(job).plan()
     write_file(run.plan, plan.model_dump_json(by_alias=True))
     fix_cohort(run, "north", by_name)
-    design = Design(job, tmp_path / "out", lambda: plan, reference=run.out)
-    assert [splits_in(design.job_of(each)) for each in design.trainings(DEFAULT_VARIANTS, 1)] == [by_name] * 3
+    design = Design(job, tmp_path / "out", lambda: plan)
+    later = [each for each in design.trainings(DEFAULT_VARIANTS, 2) if each.folder != run.out]
+    assert [splits_in(design.job_of(each)) for each in later] == [by_name] * 5
 
 
 @pytest.mark.parametrize(
