@@ -1,0 +1,1567 @@
+# Written by `python -m hack.manual_names`. Do not edit.
+release: 0.12.0
+names:
+  python:
+  - fedward.lightning:fit
+  - fedward.lightning:fit(federation, trainer, model, train_dataloaders=None, val_dataloaders=None, datamodule=None, *, test=None, evaluate=None)
+  - fedward.transformers:train
+  - fedward.transformers:train(federation, trainer, *, test=None, evaluate=None)
+  - fedward:Case
+  - fedward:Case.classes
+  - fedward:Case.name
+  - fedward:Case.patient
+  - fedward:Case.read
+  - fedward:Case.read()
+  - fedward:Federation
+  - fedward:Federation.cases
+  - fedward:Federation.cases()
+  - fedward:Federation.column
+  - fedward:Federation.column(name)
+  - fedward:Federation.data
+  - fedward:Federation.set_aside_cases
+  - fedward:Federation.site
+  - fedward:Federation.skipped_cases
+  - fedward:Federation.split
+  - fedward:Federation.split(cases, patients)
+  - fedward:Federation.test_cases
+  - fedward:Federation.training_cases
+  - fedward:Federation.traits
+  - fedward:Federation.validation_cases
+  - fedward:Job
+  - fedward:Job.channels
+  - fedward:Job.classes
+  - fedward:Job.data
+  - fedward:Job.folders
+  - fedward:Job.initial
+  - fedward:Job.label_findings
+  - fedward:Job.labels
+  - fedward:Job.min_cases
+  - fedward:Job.plan
+  - fedward:Job.site
+  - fedward:Job.socket
+  - fedward:Job.state
+  - fedward:Job.weights
+  - fedward:Job.write
+  - fedward:Job.write(path)
+  - fedward:Scan
+  - fedward:Scan.affine
+  - fedward:Scan.image
+  - fedward:Scan.mask
+  - fedward:Scan.masks
+  - fedward:Scores
+  - fedward:Split
+  - fedward:Split.test
+  - fedward:Split.training
+  - fedward:Split.validation
+  - fedward:Task
+  - fedward:Task.check_metrics
+  - fedward:Task.check_metrics(metrics)
+  - fedward:Task.checkpoint
+  - fedward:Task.checkpoint()
+  - fedward:Task.epochs
+  - fedward:Task.evaluates
+  - fedward:Task.learning_rate
+  - fedward:Task.load
+  - fedward:Task.load(model)
+  - fedward:Task.progress
+  - fedward:Task.progress(fraction, *, loss=nan, cases=0, stage='train', data_wait=None, amp_scale=None)
+  - fedward:Task.proximal_term
+  - fedward:Task.proximal_term(model)
+  - fedward:Task.round
+  - fedward:Task.rounds
+  - fedward:Task.scores_sample
+  - fedward:Task.seed
+  - fedward:Task.steps
+  - fedward:Task.stopped
+  - fedward:Task.submit
+  - fedward:Task.submit(model, samples, metrics=None, *, steps=0, loss=nan, epsilon=0.0, delta=0.0)
+  - fedward:Task.submit_test
+  - fedward:Task.submit_test(metrics)
+  - fedward:Task.tests
+  - fedward:Task.trains
+  - fedward:Task.was_absent
+  - fedward:classification
+  - fedward:classification(probabilities, labels, *, cases, patients, classes=None, values=None)
+  - fedward:connect
+  - fedward:connect(model, *, training_cases=0, validation_cases=0, skipped_cases=0)
+  - fedward:job
+  - fedward:job_length
+  - fedward:job_length()
+  - fedward:per_case
+  - fedward:per_case(values, *, cases, patients)
+  - fedward_cli.api:ComparedScore
+  - fedward_cli.api:ComparedScore.by_fold
+  - fedward_cli.api:ComparedScore.cpu_seconds
+  - fedward_cli.api:ComparedScore.difference
+  - fedward_cli.api:ComparedScore.folds
+  - fedward_cli.api:ComparedScore.high
+  - fedward_cli.api:ComparedScore.is_held_out_set
+  - fedward_cli.api:ComparedScore.low
+  - fedward_cli.api:ComparedScore.metric
+  - fedward_cli.api:ComparedScore.overlap
+  - fedward_cli.api:ComparedScore.patients
+  - fedward_cli.api:ComparedScore.rare_classes
+  - fedward_cli.api:ComparedScore.reference
+  - fedward_cli.api:ComparedScore.secondary
+  - fedward_cli.api:ComparedScore.seeds
+  - fedward_cli.api:ComparedScore.site
+  - fedward_cli.api:ComparedScore.split
+  - fedward_cli.api:ComparedScore.steps
+  - fedward_cli.api:ComparedScore.title
+  - fedward_cli.api:ComparedScore.value
+  - fedward_cli.api:ComparedScore.value_high
+  - fedward_cli.api:ComparedScore.value_low
+  - fedward_cli.api:ComparedScore.variant
+  - fedward_cli.api:Comparison
+  - fedward_cli.api:Comparison.changes
+  - fedward_cli.api:Comparison.folder
+  - fedward_cli.api:Comparison.healthy
+  - fedward_cli.api:Comparison.report
+  - fedward_cli.api:Comparison.runs
+  - fedward_cli.api:Comparison.scores
+  - fedward_cli.api:Comparison.warnings
+  - fedward_cli.api:ComparisonFailedError
+  - fedward_cli.api:InputError
+  - fedward_cli.api:InputError.messages
+  - fedward_cli.api:Measurement
+  - fedward_cli.api:Measurement.metric
+  - fedward_cli.api:Measurement.round
+  - fedward_cli.api:Measurement.site
+  - fedward_cli.api:Measurement.value
+  - fedward_cli.api:PatientPrediction
+  - fedward_cli.api:PatientPrediction.classes
+  - fedward_cli.api:PatientPrediction.notes
+  - fedward_cli.api:PatientPrediction.patient
+  - fedward_cli.api:PatientPrediction.scans
+  - fedward_cli.api:PredictedClass
+  - fedward_cli.api:PredictedClass.name
+  - fedward_cli.api:PredictedClass.probabilities
+  - fedward_cli.api:PredictedRegion
+  - fedward_cli.api:PredictedRegion.confidence
+  - fedward_cli.api:PredictedRegion.label_voxels
+  - fedward_cli.api:PredictedRegion.lesions
+  - fedward_cli.api:PredictedRegion.partial
+  - fedward_cli.api:PredictedRegion.value
+  - fedward_cli.api:PredictedRegion.volume_ml
+  - fedward_cli.api:PredictedRegion.voxels
+  - fedward_cli.api:Prediction
+  - fedward_cli.api:Prediction.case
+  - fedward_cli.api:Prediction.classes
+  - fedward_cli.api:Prediction.failure
+  - fedward_cli.api:Prediction.label_map
+  - fedward_cli.api:Prediction.logits
+  - fedward_cli.api:Prediction.notes
+  - fedward_cli.api:Prediction.regions
+  - fedward_cli.api:Prediction.scan
+  - fedward_cli.api:PredictionFailedError
+  - fedward_cli.api:Predictions
+  - fedward_cli.api:Predictions.folder
+  - fedward_cli.api:Predictions.patients
+  - fedward_cli.api:Predictions.scans
+  - fedward_cli.api:Predictions.warnings
+  - fedward_cli.api:Run
+  - fedward_cli.api:Run.folder
+  - fedward_cli.api:Run.history
+  - fedward_cli.api:Run.history(*, overall=False)
+  - fedward_cli.api:Run.model
+  - fedward_cli.api:Run.report
+  - fedward_cli.api:Run.result
+  - fedward_cli.api:Run.scores
+  - fedward_cli.api:Run.scores()
+  - fedward_cli.api:RunFailedError
+  - fedward_cli.api:compare
+  - fedward_cli.api:compare(source=None, *, sites=None, variants=None, variants_file=None, only=(), seeds=1, out='runs/comparison', external_sites=None, test_fraction=None, rounds=None, settings=None, arguments=(), include=(), root=None, effort=None, targets=(), quiet=False, lesion=None, folds=None)
+  - fedward_cli.api:evaluate
+  - fedward_cli.api:evaluate(model, datasets, *, out=None, settings=None, quiet=False)
+  - fedward_cli.api:open_run
+  - fedward_cli.api:open_run(folder)
+  - fedward_cli.api:predict
+  - fedward_cli.api:predict(model, inputs, *, out, labels=None, labels_from=None, overwrite=False, rules=None, rtstruct=False, quiet=False, masks=None, probabilities=False)
+  - fedward_cli.api:run
+  - fedward_cli.api:run(source=None, *, sites=None, external_sites=None, test_fraction=None, train_alone=False, rounds=None, out=None, settings=None, arguments=(), include=(), root=None, effort=None, targets=(), quiet=False, lesion=None)
+  - fedward_cli.data.split:split_dataset
+  - fedward_protocol.plan:Plan
+  programs:
+  - fedward_imaging.training.pretrained
+  - fedward_node.trainer
+  commands:
+  - fedward
+  - fedward --context
+  - fedward --install-completion
+  - fedward --kubeconfig
+  - fedward --show-completion
+  - fedward --version
+  - fedward approve
+  - fedward approve --namespace
+  - fedward approve --study
+  - fedward approve --yes
+  - fedward approve -y
+  - fedward audit
+  - fedward audit archive
+  - fedward audit archive --namespace
+  - fedward audit archive --out
+  - fedward audit archive --reason
+  - fedward audit export
+  - fedward audit export --from
+  - fedward audit export --head
+  - fedward audit export --namespace
+  - fedward audit export --out
+  - fedward audit patient
+  - fedward audit patient --erase
+  - fedward audit patient --from
+  - fedward audit patient --import-state
+  - fedward audit patient --namespace
+  - fedward audit patient --only
+  - fedward audit settle
+  - fedward audit settle --accept-loss
+  - fedward audit settle --from
+  - fedward audit settle --namespace
+  - fedward audit settle --reason
+  - fedward audit settle --renamed
+  - fedward audit settle --retired
+  - fedward audit status
+  - fedward audit status --namespace
+  - fedward audit verify
+  - fedward audit verify --head
+  - fedward authority
+  - fedward authority replace
+  - fedward authority replace --namespace
+  - fedward authority replace --yes
+  - fedward authority replace -n
+  - fedward authority replace -y
+  - fedward authority rotate
+  - fedward authority rotate --anyway
+  - fedward authority rotate --namespace
+  - fedward authority rotate --yes
+  - fedward authority rotate -n
+  - fedward authority rotate -y
+  - fedward authority show
+  - fedward authority show --namespace
+  - fedward authority show -n
+  - fedward compare
+  - fedward compare --folds
+  - fedward compare --only
+  - fedward compare --out
+  - fedward compare --seeds
+  - fedward compare --sites
+  - fedward compare --variant
+  - fedward compare --variants
+  - fedward data
+  - fedward data check
+  - fedward data check --class-level
+  - fedward data check --format
+  - fedward data check --html
+  - fedward data check --html-cases
+  - fedward data check --json
+  - fedward data check --lesion
+  - fedward data check --patient-pattern
+  - fedward data check --strict
+  - fedward data check --target
+  - fedward data check --threads
+  - fedward data import
+  - fedward data import --allow-http-password
+  - fedward data import --ca-file
+  - fedward data import --dry-run
+  - fedward data import --labels
+  - fedward data import --line-width
+  - fedward data import --retries
+  - fedward data import --rules
+  - fedward data import --state
+  - fedward data import --studies
+  - fedward data import --target
+  - fedward data import --token-file
+  - fedward data import --workers
+  - fedward data split
+  - fedward data split --by
+  - fedward data split --format
+  - fedward data split --patient-pattern
+  - fedward data split --seed
+  - fedward data split --shares
+  - fedward data split --sites
+  - fedward data split --skew
+  - fedward data split --target
+  - fedward data split --test
+  - fedward data split --threads
+  - fedward decline
+  - fedward decline --namespace
+  - fedward decline --reason
+  - fedward decline --study
+  - fedward doctor
+  - fedward doctor --gpu
+  - fedward doctor --namespace
+  - fedward doctor -n
+  - fedward dump
+  - fedward dump --namespace
+  - fedward dump --no-volumes
+  - fedward dump --volumes
+  - fedward dump -n
+  - fedward evaluate
+  - fedward evaluate --out
+  - fedward evaluate --set
+  - fedward invite
+  - fedward invite --approval
+  - fedward invite --display-name
+  - fedward invite --expires
+  - fedward invite --namespace
+  - fedward invite --readmit
+  - fedward invite --rights-only
+  - fedward invite --yes
+  - fedward invite -n
+  - fedward invite -y
+  - fedward models
+  - fedward models --from
+  - fedward models --json
+  - fedward models --namespace
+  - fedward models export
+  - fedward models export --out
+  - fedward models get
+  - fedward models get --from
+  - fedward models get --namespace
+  - fedward models get --out
+  - fedward models get --weights
+  - fedward models list
+  - fedward models list --from
+  - fedward models list --json
+  - fedward models list --namespace
+  - fedward models resend
+  - fedward models resend --namespace
+  - fedward models resend --site
+  - fedward models strip
+  - fedward models strip --out
+  - fedward phantom
+  - fedward phantom --format
+  - fedward phantom --realistic
+  - fedward phantom --seed
+  - fedward phantom --sites
+  - fedward phantom --size
+  - fedward phantom --table
+  - fedward plan
+  - fedward plan --namespace
+  - fedward plan --yaml
+  - fedward plan -n
+  - fedward predict
+  - fedward predict --label
+  - fedward predict --labels-from
+  - fedward predict --masks
+  - fedward predict --out
+  - fedward predict --overwrite
+  - fedward predict --probabilities
+  - fedward predict --rtstruct
+  - fedward predict --rules
+  - fedward report
+  - fedward report --namespace
+  - fedward report --out
+  - fedward report --without-scans
+  - fedward review
+  - fedward review --code
+  - fedward review --html
+  - fedward review --namespace
+  - fedward review --study
+  - fedward revoke
+  - fedward revoke site
+  - fedward revoke site --yes
+  - fedward revoke site -y
+  - fedward run
+  - fedward run --effort
+  - fedward run --external-site
+  - fedward run --include
+  - fedward run --lesion
+  - fedward run --out
+  - fedward run --root
+  - fedward run --rounds
+  - fedward run --save
+  - fedward run --set
+  - fedward run --site
+  - fedward run --target
+  - fedward run --test-fraction
+  - fedward run --train-alone
+  - fedward track
+  - fedward track --experiment
+  - fedward track --uri
+  - fedward watch
+  - fedward watch --namespace
+  fields:
+  - FederatedJob.spec.activeDeadlineSeconds
+  - FederatedJob.spec.aggregation
+  - FederatedJob.spec.aggregation.algorithm
+  - FederatedJob.spec.aggregation.algorithm=FedAdam
+  - FederatedJob.spec.aggregation.algorithm=FedAvg
+  - FederatedJob.spec.aggregation.algorithm=FedAvgM
+  - FederatedJob.spec.aggregation.algorithm=FedYogi
+  - FederatedJob.spec.aggregation.algorithm=Krum
+  - FederatedJob.spec.aggregation.algorithm=Median
+  - FederatedJob.spec.aggregation.algorithm=NormClippedMean
+  - FederatedJob.spec.aggregation.algorithm=TrimmedMean
+  - FederatedJob.spec.aggregation.beta1
+  - FederatedJob.spec.aggregation.beta2
+  - FederatedJob.spec.aggregation.byzantine
+  - FederatedJob.spec.aggregation.keep
+  - FederatedJob.spec.aggregation.maxNorm
+  - FederatedJob.spec.aggregation.secure
+  - FederatedJob.spec.aggregation.serverLearningRate
+  - FederatedJob.spec.aggregation.serverMomentum
+  - FederatedJob.spec.aggregation.serverSchedule
+  - FederatedJob.spec.aggregation.serverSchedule=constant
+  - FederatedJob.spec.aggregation.serverSchedule=cosine
+  - FederatedJob.spec.aggregation.serverSchedule=polynomial
+  - FederatedJob.spec.aggregation.tau
+  - FederatedJob.spec.aggregation.trim
+  - FederatedJob.spec.aggregation.weightExponent
+  - FederatedJob.spec.backoffLimit
+  - FederatedJob.spec.data
+  - FederatedJob.spec.data.classLevel
+  - FederatedJob.spec.data.classLevel=patient
+  - FederatedJob.spec.data.classLevel=scan
+  - FederatedJob.spec.data.dataset
+  - FederatedJob.spec.data.decisionWeights
+  - FederatedJob.spec.data.fitSplit
+  - FederatedJob.spec.data.fold
+  - FederatedJob.spec.data.fold.count
+  - FederatedJob.spec.data.fold.number
+  - FederatedJob.spec.data.format
+  - FederatedJob.spec.data.format=auto
+  - FederatedJob.spec.data.format=brats2018
+  - FederatedJob.spec.data.format=brats2021
+  - FederatedJob.spec.data.format=brats2023
+  - FederatedJob.spec.data.format=decathlon
+  - FederatedJob.spec.data.format=files
+  - FederatedJob.spec.data.format=nnunet
+  - FederatedJob.spec.data.format=unlabelled
+  - FederatedJob.spec.data.labelValues
+  - FederatedJob.spec.data.labelValues.region
+  - FederatedJob.spec.data.labelValues.value
+  - FederatedJob.spec.data.lesion
+  - FederatedJob.spec.data.modalities
+  - FederatedJob.spec.data.patientPattern
+  - FederatedJob.spec.data.positiveShares
+  - FederatedJob.spec.data.regions
+  - FederatedJob.spec.data.splitSeed
+  - FederatedJob.spec.data.targets
+  - FederatedJob.spec.data.targets.classes
+  - FederatedJob.spec.data.targets.name
+  - FederatedJob.spec.data.targets.threshold
+  - FederatedJob.spec.data.testFraction
+  - FederatedJob.spec.data.unreadableCases
+  - FederatedJob.spec.data.unreadableCases=skip
+  - FederatedJob.spec.data.unreadableCases=stop
+  - FederatedJob.spec.data.validationFraction
+  - FederatedJob.spec.evaluation
+  - FederatedJob.spec.evaluation.direction
+  - FederatedJob.spec.evaluation.direction=maximize
+  - FederatedJob.spec.evaluation.direction=minimize
+  - FederatedJob.spec.evaluation.early
+  - FederatedJob.spec.evaluation.every
+  - FederatedJob.spec.evaluation.externalSites
+  - FederatedJob.spec.evaluation.labelCheckCases
+  - FederatedJob.spec.evaluation.maxMetrics
+  - FederatedJob.spec.evaluation.metric
+  - FederatedJob.spec.evaluation.noise
+  - FederatedJob.spec.evaluation.noise.delta
+  - FederatedJob.spec.evaluation.noise.epsilon
+  - FederatedJob.spec.evaluation.sampleFraction
+  - FederatedJob.spec.evaluation.subgroups
+  - FederatedJob.spec.evaluation.surfaceTolerance
+  - FederatedJob.spec.evaluation.trainAlone
+  - FederatedJob.spec.image
+  - FederatedJob.spec.model
+  - FederatedJob.spec.model.auto
+  - FederatedJob.spec.model.auto.effort
+  - FederatedJob.spec.model.auto.effort=full
+  - FederatedJob.spec.model.auto.effort=quick
+  - FederatedJob.spec.model.auto.memory
+  - FederatedJob.spec.model.bundle
+  - FederatedJob.spec.model.bundle.configMap
+  - FederatedJob.spec.model.initial
+  - FederatedJob.spec.model.initial.file
+  - FederatedJob.spec.model.initial.job
+  - FederatedJob.spec.model.initial.persistentVolumeClaim
+  - FederatedJob.spec.model.initial.persistentVolumeClaim.claimName
+  - FederatedJob.spec.model.initial.persistentVolumeClaim.path
+  - FederatedJob.spec.model.initial.sha256
+  - FederatedJob.spec.model.local
+  - FederatedJob.spec.model.network
+  - FederatedJob.spec.model.network.args
+  - FederatedJob.spec.model.network.name
+  - FederatedJob.spec.model.network.pretrained
+  - FederatedJob.spec.model.network.pretrained=facebook/dinov2-small
+  - FederatedJob.spec.model.network.pretrained=timm/mobilenetv3_large_100.ra_in1k
+  - FederatedJob.spec.model.network.pretrained=timm/resnet18.a1_in1k
+  - FederatedJob.spec.model.script
+  - FederatedJob.spec.model.script.args
+  - FederatedJob.spec.model.script.configMap
+  - FederatedJob.spec.model.script.entry
+  - FederatedJob.spec.model.script.include
+  - FederatedJob.spec.model.script.processes
+  - FederatedJob.spec.model.task
+  - FederatedJob.spec.model.task=classification
+  - FederatedJob.spec.model.task=segmentation
+  - FederatedJob.spec.model.trainable
+  - FederatedJob.spec.podTemplate
+  - FederatedJob.spec.podTemplate.nodeSelector
+  - FederatedJob.spec.podTemplate.priorityClassName
+  - FederatedJob.spec.podTemplate.tolerations
+  - FederatedJob.spec.podTemplate.tolerations.effect
+  - FederatedJob.spec.podTemplate.tolerations.effect=NoExecute
+  - FederatedJob.spec.podTemplate.tolerations.effect=NoSchedule
+  - FederatedJob.spec.podTemplate.tolerations.effect=PreferNoSchedule
+  - FederatedJob.spec.podTemplate.tolerations.key
+  - FederatedJob.spec.podTemplate.tolerations.operator
+  - FederatedJob.spec.podTemplate.tolerations.operator=Equal
+  - FederatedJob.spec.podTemplate.tolerations.operator=Exists
+  - FederatedJob.spec.podTemplate.tolerations.value
+  - FederatedJob.spec.privacy
+  - FederatedJob.spec.privacy.filters
+  - FederatedJob.spec.privacy.filters.clip
+  - FederatedJob.spec.privacy.filters.delta
+  - FederatedJob.spec.privacy.filters.epsilon1
+  - FederatedJob.spec.privacy.filters.epsilon2
+  - FederatedJob.spec.privacy.filters.epsilon3
+  - FederatedJob.spec.privacy.filters.keep
+  - FederatedJob.spec.privacy.filters.maxNorm
+  - FederatedJob.spec.privacy.filters.multiplier
+  - FederatedJob.spec.privacy.filters.name
+  - FederatedJob.spec.privacy.filters.name=exclude
+  - FederatedJob.spec.privacy.filters.name=gaussianNoise
+  - FederatedJob.spec.privacy.filters.name=normClip
+  - FederatedJob.spec.privacy.filters.name=percentile
+  - FederatedJob.spec.privacy.filters.name=svt
+  - FederatedJob.spec.privacy.filters.tensors
+  - FederatedJob.spec.privacy.filters.threshold
+  - FederatedJob.spec.resources
+  - FederatedJob.spec.resources.cpu
+  - FederatedJob.spec.resources.gpu
+  - FederatedJob.spec.resources.gpu.count
+  - FederatedJob.spec.resources.gpu.upTo
+  - FederatedJob.spec.resources.memory
+  - FederatedJob.spec.rounds
+  - FederatedJob.spec.rounds.count
+  - FederatedJob.spec.rounds.deadline
+  - FederatedJob.spec.rounds.grace
+  - FederatedJob.spec.rounds.minSites
+  - FederatedJob.spec.rounds.patience
+  - FederatedJob.spec.rounds.quorum
+  - FederatedJob.spec.seed
+  - FederatedJob.spec.sites
+  - FederatedJob.spec.sites.names
+  - FederatedJob.spec.sites.selector
+  - FederatedJob.spec.sites.selector.matchLabels
+  - FederatedJob.spec.study
+  - FederatedJob.spec.study.contact
+  - FederatedJob.spec.study.controller
+  - FederatedJob.spec.study.ethics
+  - FederatedJob.spec.study.hubOperator
+  - FederatedJob.spec.study.legalBasis
+  - FederatedJob.spec.study.purpose
+  - FederatedJob.spec.study.recipients
+  - FederatedJob.spec.study.retention
+  - FederatedJob.spec.study.title
+  - FederatedJob.spec.suspend
+  - FederatedJob.spec.tracking
+  - FederatedJob.spec.tracking.mlflow
+  - FederatedJob.spec.tracking.mlflow.experiment
+  - FederatedJob.spec.tracking.mlflow.secretName
+  - FederatedJob.spec.tracking.mlflow.uri
+  - FederatedJob.spec.training
+  - FederatedJob.spec.training.activation
+  - FederatedJob.spec.training.activation=sigmoid
+  - FederatedJob.spec.training.activation=softmax
+  - FederatedJob.spec.training.amp
+  - FederatedJob.spec.training.augmentation
+  - FederatedJob.spec.training.augmentation.blur
+  - FederatedJob.spec.training.augmentation.gamma
+  - FederatedJob.spec.training.augmentation.intensity
+  - FederatedJob.spec.training.augmentation.noise
+  - FederatedJob.spec.training.augmentation.probability
+  - FederatedJob.spec.training.augmentation.rotation
+  - FederatedJob.spec.training.augmentation.scaling
+  - FederatedJob.spec.training.augmentation.translation
+  - FederatedJob.spec.training.batchSize
+  - FederatedJob.spec.training.cacheRate
+  - FederatedJob.spec.training.channelDropout
+  - FederatedJob.spec.training.coarseProfile
+  - FederatedJob.spec.training.cpuAmp
+  - FederatedJob.spec.training.differentialPrivacy
+  - FederatedJob.spec.training.differentialPrivacy.centeringRounds
+  - FederatedJob.spec.training.differentialPrivacy.delta
+  - FederatedJob.spec.training.differentialPrivacy.maxGradNorm
+  - FederatedJob.spec.training.differentialPrivacy.noiseMultiplier
+  - FederatedJob.spec.training.differentialPrivacy.sharedNoise
+  - FederatedJob.spec.training.differentialPrivacy.sharedNoise.colludingSites
+  - FederatedJob.spec.training.differentialPrivacy.targetEpsilon
+  - FederatedJob.spec.training.fitWindows
+  - FederatedJob.spec.training.foregroundFraction
+  - FederatedJob.spec.training.imageSizeRange
+  - FederatedJob.spec.training.initialChannels
+  - FederatedJob.spec.training.initialOutputs
+  - FederatedJob.spec.training.initialTargets
+  - FederatedJob.spec.training.largestComponent
+  - FederatedJob.spec.training.localEpochs
+  - FederatedJob.spec.training.localSteps
+  - FederatedJob.spec.training.loss
+  - FederatedJob.spec.training.loss=DiceCE
+  - FederatedJob.spec.training.loss=DiceFocal
+  - FederatedJob.spec.training.mirror
+  - FederatedJob.spec.training.mirrorPrediction
+  - FederatedJob.spec.training.normalization
+  - FederatedJob.spec.training.normalization.lower
+  - FederatedJob.spec.training.normalization.mean
+  - FederatedJob.spec.training.normalization.method
+  - FederatedJob.spec.training.normalization.method=nonzero
+  - FederatedJob.spec.training.normalization.method=window
+  - FederatedJob.spec.training.normalization.method=zscore
+  - FederatedJob.spec.training.normalization.std
+  - FederatedJob.spec.training.normalization.upper
+  - FederatedJob.spec.training.optimizer
+  - FederatedJob.spec.training.optimizer.lr
+  - FederatedJob.spec.training.optimizer.name
+  - FederatedJob.spec.training.optimizer.name=Adam
+  - FederatedJob.spec.training.optimizer.name=AdamW
+  - FederatedJob.spec.training.optimizer.name=Muon
+  - FederatedJob.spec.training.optimizer.name=SGD
+  - FederatedJob.spec.training.optimizer.schedule
+  - FederatedJob.spec.training.optimizer.schedule=constant
+  - FederatedJob.spec.training.optimizer.schedule=cosine
+  - FederatedJob.spec.training.optimizer.schedule=polynomial
+  - FederatedJob.spec.training.optimizer.weightDecay
+  - FederatedJob.spec.training.patch
+  - FederatedJob.spec.training.penalties
+  - FederatedJob.spec.training.pictureSize
+  - FederatedJob.spec.training.predictionChecks
+  - FederatedJob.spec.training.proximal
+  - FederatedJob.spec.training.resize
+  - FederatedJob.spec.training.robustScaling
+  - FederatedJob.spec.training.spacing
+  - FederatedJob.spec.training.updateRms
+  - FederatedJob.spec.training.warmupSteps
+  - FederatedJob.spec.training.weightCap
+  - FederatedJob.spec.transport
+  - FederatedJob.spec.transport.compression
+  - FederatedJob.spec.transport.compression=none
+  - FederatedJob.spec.transport.compression=zstd
+  - FederatedJob.spec.transport.encoding
+  - FederatedJob.spec.transport.encoding=bf16
+  - FederatedJob.spec.transport.encoding=fp16
+  - FederatedJob.spec.transport.encoding=fp32
+  - FederatedJob.spec.transport.encoding=int8
+  - FederatedJob.spec.transport.encoding=sparse
+  - FederatedJob.spec.ttlSecondsAfterFinished
+  - FederatedJob.spec.waitForRepair
+  - FederatedJob.status.attempt
+  - FederatedJob.status.choices
+  - FederatedJob.status.completionTime
+  - FederatedJob.status.conditions
+  - FederatedJob.status.dataWarnings
+  - FederatedJob.status.duration
+  - FederatedJob.status.evaluatedRound
+  - FederatedJob.status.jobUid
+  - FederatedJob.status.metrics
+  - FederatedJob.status.model
+  - FederatedJob.status.model.absentSites
+  - FederatedJob.status.model.missingSites
+  - FederatedJob.status.model.round
+  - FederatedJob.status.model.score
+  - FederatedJob.status.model.sha256
+  - FederatedJob.status.model.sites
+  - FederatedJob.status.model.thresholds
+  - FederatedJob.status.observedGeneration
+  - FederatedJob.status.outlook
+  - FederatedJob.status.participation
+  - FederatedJob.status.planDigest
+  - FederatedJob.status.problem
+  - FederatedJob.status.progress
+  - FederatedJob.status.queuePosition
+  - FederatedJob.status.releaseTime
+  - FederatedJob.status.repeated
+  - FederatedJob.status.replacements
+  - FederatedJob.status.round
+  - FederatedJob.status.rounds
+  - FederatedJob.status.score
+  - FederatedJob.status.sites
+  - FederatedJob.status.stalledSince
+  - FederatedJob.status.startTime
+  - FederatedJob.status.state
+  - FederatedSite.spec.approval
+  - FederatedSite.spec.approval=automatic
+  - FederatedSite.spec.approval=manual
+  - FederatedSite.spec.displayName
+  - FederatedSite.spec.revoked
+  - FederatedSite.status.cases
+  - FederatedSite.status.certificateExpires
+  - FederatedSite.status.conditions
+  - FederatedSite.status.datasets
+  - FederatedSite.status.gpus
+  - FederatedSite.status.lastSeen
+  - FederatedSite.status.observedGeneration
+  - FederatedSite.status.version
+  - SitePolicy.spec.allowedImages
+  - SitePolicy.spec.allowedPriorityClasses
+  - SitePolicy.spec.allowedTolerations
+  - SitePolicy.spec.approval
+  - SitePolicy.spec.approval=automatic
+  - SitePolicy.spec.approval=manual
+  - SitePolicy.spec.bandwidth
+  - SitePolicy.spec.bandwidth.downloadMbps
+  - SitePolicy.spec.bandwidth.uploadMbps
+  - SitePolicy.spec.concurrency
+  - SitePolicy.spec.cpuFallback
+  - SitePolicy.spec.datasets
+  - SitePolicy.spec.datasets.approval
+  - SitePolicy.spec.datasets.approval=automatic
+  - SitePolicy.spec.datasets.approval=manual
+  - SitePolicy.spec.datasets.format
+  - SitePolicy.spec.datasets.format=brats2018
+  - SitePolicy.spec.datasets.format=brats2021
+  - SitePolicy.spec.datasets.format=brats2023
+  - SitePolicy.spec.datasets.format=decathlon
+  - SitePolicy.spec.datasets.format=files
+  - SitePolicy.spec.datasets.format=nnunet
+  - SitePolicy.spec.datasets.format=unlabelled
+  - SitePolicy.spec.datasets.name
+  - SitePolicy.spec.datasets.namespaces
+  - SitePolicy.spec.datasets.privacy
+  - SitePolicy.spec.datasets.privacy.evaluation
+  - SitePolicy.spec.datasets.privacy.requiredFilters
+  - SitePolicy.spec.datasets.samePatientsAs
+  - SitePolicy.spec.datasets.share
+  - SitePolicy.spec.datasets.share=counts
+  - SitePolicy.spec.datasets.share=name
+  - SitePolicy.spec.datasets.share=none
+  - SitePolicy.spec.datasets.share=statistics
+  - SitePolicy.spec.datasets.supplementalGroups
+  - SitePolicy.spec.datasets.until
+  - SitePolicy.spec.datasets.volume
+  - SitePolicy.spec.datasets.volume.hostPath
+  - SitePolicy.spec.datasets.volume.hostPath.path
+  - SitePolicy.spec.datasets.volume.persistentVolumeClaim
+  - SitePolicy.spec.datasets.volume.persistentVolumeClaim.claimName
+  - SitePolicy.spec.export
+  - SitePolicy.spec.export.crashPlace
+  - SitePolicy.spec.export.metrics
+  - SitePolicy.spec.export.metrics=casesPerSecond
+  - SitePolicy.spec.export.metrics=gpuUtilisation
+  - SitePolicy.spec.gpus
+  - SitePolicy.spec.gpus.count
+  - SitePolicy.spec.gpus.migProfile
+  - SitePolicy.spec.gpus.nodeSelector
+  - SitePolicy.spec.gpus.resource
+  - SitePolicy.spec.gpus.runtimeClassName
+  - SitePolicy.spec.gpus.tolerations
+  - SitePolicy.spec.keepCaseScores
+  - SitePolicy.spec.keepModels
+  - SitePolicy.spec.limits
+  - SitePolicy.spec.limits.cpu
+  - SitePolicy.spec.limits.ephemeralStorage
+  - SitePolicy.spec.limits.memory
+  - SitePolicy.spec.nodeSelector
+  - SitePolicy.spec.priorityClassName
+  - SitePolicy.spec.privacy
+  - SitePolicy.spec.privacy.allowProfiles
+  - SitePolicy.spec.privacy.budget
+  - SitePolicy.spec.privacy.budget.delta
+  - SitePolicy.spec.privacy.budget.epsilon
+  - SitePolicy.spec.privacy.evaluation
+  - SitePolicy.spec.privacy.evaluation.intervals
+  - SitePolicy.spec.privacy.evaluation.maxClasses
+  - SitePolicy.spec.privacy.evaluation.maxEpsilon
+  - SitePolicy.spec.privacy.evaluation.maxMetrics
+  - SitePolicy.spec.privacy.evaluation.subgroups
+  - SitePolicy.spec.privacy.evaluation.trainAlone
+  - SitePolicy.spec.privacy.minCases
+  - SitePolicy.spec.privacy.patientBudget
+  - SitePolicy.spec.privacy.patientBudget.delta
+  - SitePolicy.spec.privacy.patientBudget.epsilon
+  - SitePolicy.spec.privacy.requireSecureAggregation
+  - SitePolicy.spec.privacy.requiredFilters
+  - SitePolicy.spec.privacy.sharedNoise
+  - SitePolicy.spec.privacy.sharedNoise.colludingSites
+  - SitePolicy.spec.queue
+  - SitePolicy.spec.retentionDays
+  - SitePolicy.spec.schedule
+  - SitePolicy.spec.schedule.timeZone
+  - SitePolicy.spec.schedule.windows
+  - SitePolicy.spec.schedule.windows.days
+  - SitePolicy.spec.schedule.windows.days=Fri
+  - SitePolicy.spec.schedule.windows.days=Mon
+  - SitePolicy.spec.schedule.windows.days=Sat
+  - SitePolicy.spec.schedule.windows.days=Sun
+  - SitePolicy.spec.schedule.windows.days=Thu
+  - SitePolicy.spec.schedule.windows.days=Tue
+  - SitePolicy.spec.schedule.windows.days=Wed
+  - SitePolicy.spec.schedule.windows.end
+  - SitePolicy.spec.schedule.windows.start
+  - SitePolicy.spec.stateVolume
+  - SitePolicy.spec.stateVolume.enabled
+  - SitePolicy.spec.stateVolume.size
+  - SitePolicy.spec.stateVolume.storageClassName
+  - SitePolicy.spec.tolerations
+  - SitePolicy.spec.trainerAnnotations
+  - SitePolicy.spec.trainerLabels
+  - SitePolicy.status.conditions
+  - SitePolicy.status.datasets
+  - SitePolicy.status.datasets.basis
+  - SitePolicy.status.datasets.cases
+  - SitePolicy.status.datasets.complete
+  - SitePolicy.status.datasets.content
+  - SitePolicy.status.datasets.content.digest
+  - SitePolicy.status.datasets.content.since
+  - SitePolicy.status.datasets.declaredSplit
+  - SitePolicy.status.datasets.declaresPatients
+  - SitePolicy.status.datasets.inspectedAt
+  - SitePolicy.status.datasets.labelled
+  - SitePolicy.status.datasets.lastStatistics
+  - SitePolicy.status.datasets.message
+  - SitePolicy.status.datasets.name
+  - SitePolicy.status.datasets.optOuts
+  - SitePolicy.status.datasets.patients
+  - SitePolicy.status.datasets.problems
+  - SitePolicy.status.datasets.reason
+  - SitePolicy.status.datasets.shared
+  - SitePolicy.status.datasets.shared.cases
+  - SitePolicy.status.datasets.shared.name
+  - SitePolicy.status.datasets.shared.statistics
+  - SitePolicy.status.datasets.shared.statistics.cases
+  - SitePolicy.status.datasets.shared.statistics.channels
+  - SitePolicy.status.datasets.shared.statistics.channels.hounsfield
+  - SitePolicy.status.datasets.shared.statistics.channels.lower
+  - SitePolicy.status.datasets.shared.statistics.channels.mean
+  - SitePolicy.status.datasets.shared.statistics.channels.name
+  - SitePolicy.status.datasets.shared.statistics.channels.std
+  - SitePolicy.status.datasets.shared.statistics.channels.upper
+  - SitePolicy.status.datasets.shared.statistics.coarseSpacing
+  - SitePolicy.status.datasets.shared.statistics.extent
+  - SitePolicy.status.datasets.shared.statistics.fineSpacing
+  - SitePolicy.status.datasets.shared.statistics.format
+  - SitePolicy.status.datasets.shared.statistics.imageSizes
+  - SitePolicy.status.datasets.shared.statistics.imageSizes=Mixed
+  - SitePolicy.status.datasets.shared.statistics.imageSizes=OneMagnification
+  - SitePolicy.status.datasets.shared.statistics.imageSizes=OneSize
+  - SitePolicy.status.datasets.shared.statistics.imageSizes=OneView
+  - SitePolicy.status.datasets.shared.statistics.incompleteChannels
+  - SitePolicy.status.datasets.shared.statistics.labels
+  - SitePolicy.status.datasets.shared.statistics.labels.cases
+  - SitePolicy.status.datasets.shared.statistics.labels.drawn
+  - SitePolicy.status.datasets.shared.statistics.labels.keptDice
+  - SitePolicy.status.datasets.shared.statistics.labels.name
+  - SitePolicy.status.datasets.shared.statistics.labels.onePiece
+  - SitePolicy.status.datasets.shared.statistics.labels.thickness
+  - SitePolicy.status.datasets.shared.statistics.labels.value
+  - SitePolicy.status.datasets.shared.statistics.layers
+  - SitePolicy.status.datasets.shared.statistics.nonzeroFraction
+  - SitePolicy.status.datasets.shared.statistics.overlapping
+  - SitePolicy.status.datasets.shared.statistics.patients
+  - SitePolicy.status.datasets.shared.statistics.sidedAxes
+  - SitePolicy.status.datasets.shared.statistics.spacing
+  - SitePolicy.status.datasets.shared.statistics.targets
+  - SitePolicy.status.datasets.shared.statistics.targets.classes
+  - SitePolicy.status.datasets.shared.statistics.targets.classes.cases
+  - SitePolicy.status.datasets.shared.statistics.targets.classes.name
+  - SitePolicy.status.datasets.shared.statistics.targets.name
+  - SitePolicy.status.datasets.shared.statistics.wholeScanChannels
+  - SitePolicy.status.datasets.shared.warnings
+  - SitePolicy.status.datasets.size
+  - SitePolicy.status.datasets.smallGroups
+  - SitePolicy.status.datasets.warnings
+  - SitePolicy.status.inheritsRules
+  - SitePolicy.status.observedGeneration
+  - SitePolicy.status.running
+  - SitePolicy.status.waiting
+  values:
+  - fedward-hub.aggregator
+  - fedward-hub.aggregator.fitStorage
+  - fedward-hub.aggregator.resources
+  - fedward-hub.aggregator.resources.limits
+  - fedward-hub.aggregator.resources.limits.memory
+  - fedward-hub.aggregator.resources.requests
+  - fedward-hub.aggregator.resources.requests.cpu
+  - fedward-hub.aggregator.resources.requests.memory
+  - fedward-hub.aggregator.storage
+  - fedward-hub.aggregator.storageClass
+  - fedward-hub.authority
+  - fedward-hub.authority.existingSecret
+  - fedward-hub.clusterDomain
+  - fedward-hub.commonAnnotations
+  - fedward-hub.commonLabels
+  - fedward-hub.crds
+  - fedward-hub.crds.enabled
+  - fedward-hub.domain
+  - fedward-hub.imagePullPolicy
+  - fedward-hub.imagePullSecrets
+  - fedward-hub.imageRegistry
+  - fedward-hub.images
+  - fedward-hub.images.aggregator
+  - fedward-hub.images.aggregator.repository
+  - fedward-hub.images.aggregator.tag
+  - fedward-hub.images.ingressProxy
+  - fedward-hub.images.ingressProxy.repository
+  - fedward-hub.images.ingressProxy.tag
+  - fedward-hub.images.operator
+  - fedward-hub.images.operator.repository
+  - fedward-hub.images.operator.tag
+  - fedward-hub.images.tracker
+  - fedward-hub.images.tracker.repository
+  - fedward-hub.images.tracker.tag
+  - fedward-hub.images.trainer
+  - fedward-hub.images.trainer.repository
+  - fedward-hub.images.trainer.tag
+  - fedward-hub.ingressProxy
+  - fedward-hub.ingressProxy.connectionsPerAddress
+  - fedward-hub.ingressProxy.host
+  - fedward-hub.ingressProxy.port
+  - fedward-hub.ingressProxy.replicas
+  - fedward-hub.ingressProxy.resolver
+  - fedward-hub.ingressProxy.resources
+  - fedward-hub.ingressProxy.resources.limits
+  - fedward-hub.ingressProxy.resources.limits.memory
+  - fedward-hub.ingressProxy.resources.requests
+  - fedward-hub.ingressProxy.resources.requests.cpu
+  - fedward-hub.ingressProxy.resources.requests.memory
+  - fedward-hub.ingressProxy.service
+  - fedward-hub.ingressProxy.service.annotations
+  - fedward-hub.ingressProxy.service.externalTrafficPolicy
+  - fedward-hub.ingressProxy.service.loadBalancerSourceRanges
+  - fedward-hub.ingressProxy.service.name
+  - fedward-hub.ingressProxy.service.nodePort
+  - fedward-hub.ingressProxy.service.port
+  - fedward-hub.ingressProxy.service.type
+  - fedward-hub.monitoring
+  - fedward-hub.monitoring.enabled
+  - fedward-hub.monitoring.labels
+  - fedward-hub.monitoring.runbookUrl
+  - fedward-hub.networkPolicy
+  - fedward-hub.networkPolicy.apiServer
+  - fedward-hub.networkPolicy.apiServer.cidrs
+  - fedward-hub.networkPolicy.apiServer.ports
+  - fedward-hub.networkPolicy.dns
+  - fedward-hub.networkPolicy.dnsPorts
+  - fedward-hub.networkPolicy.enabled
+  - fedward-hub.networkPolicy.scrapers
+  - fedward-hub.networkPolicy.verify
+  - fedward-hub.nodeSelector
+  - fedward-hub.openshift
+  - fedward-hub.operator
+  - fedward-hub.operator.affinity
+  - fedward-hub.operator.env
+  - fedward-hub.operator.priorityClassName
+  - fedward-hub.operator.replicas
+  - fedward-hub.operator.resources
+  - fedward-hub.operator.resources.limits
+  - fedward-hub.operator.resources.limits.memory
+  - fedward-hub.operator.resources.requests
+  - fedward-hub.operator.resources.requests.cpu
+  - fedward-hub.operator.resources.requests.memory
+  - fedward-hub.operator.topologySpreadConstraints
+  - fedward-hub.podSecurityContext
+  - fedward-hub.researchNamespaces
+  - fedward-hub.sites
+  - fedward-hub.sites.certificateLife
+  - fedward-hub.tolerations
+  - fedward-hub.tracking
+  - fedward-hub.tracking.enabled
+  - fedward-hub.tracking.ports
+  - fedward-hub.tracking.servers
+  - fedward-site.clusterDomain
+  - fedward-site.commonAnnotations
+  - fedward-site.commonLabels
+  - fedward-site.crds
+  - fedward-site.crds.enabled
+  - fedward-site.federation
+  - fedward-site.gateway
+  - fedward-site.gateway.affinity
+  - fedward-site.gateway.audit
+  - fedward-site.gateway.audit.existingClaim
+  - fedward-site.gateway.audit.size
+  - fedward-site.gateway.audit.storageClass
+  - fedward-site.gateway.env
+  - fedward-site.gateway.priorityClassName
+  - fedward-site.gateway.resources
+  - fedward-site.gateway.resources.limits
+  - fedward-site.gateway.resources.limits.memory
+  - fedward-site.gateway.resources.requests
+  - fedward-site.gateway.resources.requests.cpu
+  - fedward-site.gateway.resources.requests.memory
+  - fedward-site.gateway.state
+  - fedward-site.gateway.state.existingClaim
+  - fedward-site.gateway.state.size
+  - fedward-site.gateway.state.storageClass
+  - fedward-site.hub
+  - fedward-site.hub.address
+  - fedward-site.hub.ca
+  - fedward-site.hub.serverName
+  - fedward-site.imagePullPolicy
+  - fedward-site.imagePullSecrets
+  - fedward-site.imageRegistry
+  - fedward-site.images
+  - fedward-site.images.gateway
+  - fedward-site.images.gateway.repository
+  - fedward-site.images.gateway.tag
+  - fedward-site.images.operator
+  - fedward-site.images.operator.repository
+  - fedward-site.images.operator.tag
+  - fedward-site.images.trainer
+  - fedward-site.images.trainer.repository
+  - fedward-site.images.trainer.tag
+  - fedward-site.inspection
+  - fedward-site.inspection.resources
+  - fedward-site.inspection.resources.limits
+  - fedward-site.inspection.resources.limits.memory
+  - fedward-site.inspection.resources.requests
+  - fedward-site.inspection.resources.requests.cpu
+  - fedward-site.inspection.resources.requests.memory
+  - fedward-site.invitation
+  - fedward-site.invitation.existingSecret
+  - fedward-site.invitation.token
+  - fedward-site.monitoring
+  - fedward-site.monitoring.enabled
+  - fedward-site.monitoring.labels
+  - fedward-site.monitoring.runbookUrl
+  - fedward-site.networkPolicy
+  - fedward-site.networkPolicy.accepted
+  - fedward-site.networkPolicy.apiServer
+  - fedward-site.networkPolicy.apiServer.cidrs
+  - fedward-site.networkPolicy.apiServer.ports
+  - fedward-site.networkPolicy.dns
+  - fedward-site.networkPolicy.dnsPorts
+  - fedward-site.networkPolicy.enabled
+  - fedward-site.networkPolicy.hub
+  - fedward-site.networkPolicy.hub.cidrs
+  - fedward-site.networkPolicy.hub.port
+  - fedward-site.networkPolicy.scrapers
+  - fedward-site.nodeSelector
+  - fedward-site.openshift
+  - fedward-site.operator
+  - fedward-site.operator.affinity
+  - fedward-site.operator.env
+  - fedward-site.operator.priorityClassName
+  - fedward-site.operator.replicas
+  - fedward-site.operator.resources
+  - fedward-site.operator.resources.limits
+  - fedward-site.operator.resources.limits.memory
+  - fedward-site.operator.resources.requests
+  - fedward-site.operator.resources.requests.cpu
+  - fedward-site.operator.resources.requests.memory
+  - fedward-site.operator.topologySpreadConstraints
+  - fedward-site.podSecurityContext
+  - fedward-site.policy
+  - fedward-site.proxy
+  - fedward-site.proxy.existingSecret
+  - fedward-site.proxy.noProxy
+  - fedward-site.proxy.url
+  - fedward-site.site
+  - fedward-site.tolerations
+  metrics:
+  - fedward_aggregator_attaches_total
+  - fedward_aggregator_attaches_total is a counter
+  - fedward_aggregator_attaches_total{site}
+  - fedward_aggregator_attempt
+  - fedward_aggregator_attempt is a gauge
+  - fedward_aggregator_best_score
+  - fedward_aggregator_best_score is a gauge
+  - fedward_aggregator_best_score{metric}
+  - fedward_aggregator_build_info
+  - fedward_aggregator_build_info is a info
+  - fedward_aggregator_build_info{version}
+  - fedward_aggregator_certificate_not_after_timestamp_seconds
+  - fedward_aggregator_certificate_not_after_timestamp_seconds is a gauge
+  - fedward_aggregator_metric
+  - fedward_aggregator_metric is a gauge
+  - fedward_aggregator_metric_direction
+  - fedward_aggregator_metric_direction is a gauge
+  - fedward_aggregator_metric_direction{metric}
+  - fedward_aggregator_metric{metric}
+  - fedward_aggregator_model_has_site
+  - fedward_aggregator_model_has_site is a gauge
+  - fedward_aggregator_model_has_site{site}
+  - fedward_aggregator_quorum
+  - fedward_aggregator_quorum is a gauge
+  - fedward_aggregator_received_bytes_total
+  - fedward_aggregator_received_bytes_total is a counter
+  - fedward_aggregator_received_bytes_total{site}
+  - fedward_aggregator_refusals_total
+  - fedward_aggregator_refusals_total is a counter
+  - fedward_aggregator_refusals_total{reason}
+  - fedward_aggregator_refusals_total{site}
+  - fedward_aggregator_round
+  - fedward_aggregator_round is a gauge
+  - fedward_aggregator_round_deadline_timestamp_seconds
+  - fedward_aggregator_round_deadline_timestamp_seconds is a gauge
+  - fedward_aggregator_round_duration_seconds
+  - fedward_aggregator_round_duration_seconds is a histogram
+  - fedward_aggregator_round_opened_timestamp_seconds
+  - fedward_aggregator_round_opened_timestamp_seconds is a gauge
+  - fedward_aggregator_rounds
+  - fedward_aggregator_rounds is a gauge
+  - fedward_aggregator_score_direction
+  - fedward_aggregator_score_direction is a gauge
+  - fedward_aggregator_sent_bytes_total
+  - fedward_aggregator_sent_bytes_total is a counter
+  - fedward_aggregator_sent_bytes_total{site}
+  - fedward_aggregator_site_cases_per_second
+  - fedward_aggregator_site_cases_per_second is a gauge
+  - fedward_aggregator_site_cases_per_second{site}
+  - fedward_aggregator_site_connected
+  - fedward_aggregator_site_connected is a gauge
+  - fedward_aggregator_site_connected{site}
+  - fedward_aggregator_site_external
+  - fedward_aggregator_site_external is a gauge
+  - fedward_aggregator_site_external{site}
+  - fedward_aggregator_site_gpu_utilisation_ratio
+  - fedward_aggregator_site_gpu_utilisation_ratio is a gauge
+  - fedward_aggregator_site_gpu_utilisation_ratio{site}
+  - fedward_aggregator_site_labels_doubtful
+  - fedward_aggregator_site_labels_doubtful is a gauge
+  - fedward_aggregator_site_labels_doubtful{reason}
+  - fedward_aggregator_site_labels_doubtful{site}
+  - fedward_aggregator_site_last_seen_timestamp_seconds
+  - fedward_aggregator_site_last_seen_timestamp_seconds is a gauge
+  - fedward_aggregator_site_last_seen_timestamp_seconds{site}
+  - fedward_aggregator_site_metric
+  - fedward_aggregator_site_metric is a gauge
+  - fedward_aggregator_site_metric_round
+  - fedward_aggregator_site_metric_round is a gauge
+  - fedward_aggregator_site_metric_round{site}
+  - fedward_aggregator_site_metric{metric}
+  - fedward_aggregator_site_metric{site}
+  - fedward_aggregator_site_progress_ratio
+  - fedward_aggregator_site_progress_ratio is a gauge
+  - fedward_aggregator_site_progress_ratio{site}
+  - fedward_aggregator_site_round_lag
+  - fedward_aggregator_site_round_lag is a gauge
+  - fedward_aggregator_site_round_lag{site}
+  - fedward_aggregator_site_samples
+  - fedward_aggregator_site_samples is a gauge
+  - fedward_aggregator_site_samples{site}
+  - fedward_aggregator_site_skipped_cases
+  - fedward_aggregator_site_skipped_cases is a gauge
+  - fedward_aggregator_site_skipped_cases{site}
+  - fedward_aggregator_site_spent_epsilon
+  - fedward_aggregator_site_spent_epsilon is a gauge
+  - fedward_aggregator_site_spent_epsilon{site}
+  - fedward_aggregator_site_stage_seconds
+  - fedward_aggregator_site_stage_seconds is a gauge
+  - fedward_aggregator_site_stage_seconds{site}
+  - fedward_aggregator_site_stage_seconds{stage}
+  - fedward_aggregator_site_state
+  - fedward_aggregator_site_state is a gauge
+  - fedward_aggregator_site_state{site}
+  - fedward_aggregator_site_state{state}
+  - fedward_aggregator_site_train_loss
+  - fedward_aggregator_site_train_loss is a gauge
+  - fedward_aggregator_site_train_loss{site}
+  - fedward_aggregator_site_unusual_rounds
+  - fedward_aggregator_site_unusual_rounds is a gauge
+  - fedward_aggregator_site_unusual_rounds{reason}
+  - fedward_aggregator_site_unusual_rounds{site}
+  - fedward_aggregator_site_update_cosine
+  - fedward_aggregator_site_update_cosine is a gauge
+  - fedward_aggregator_site_update_cosine{site}
+  - fedward_aggregator_site_update_norm
+  - fedward_aggregator_site_update_norm is a gauge
+  - fedward_aggregator_site_update_norm{site}
+  - fedward_aggregator_site_weight
+  - fedward_aggregator_site_weight is a gauge
+  - fedward_aggregator_site_weight{site}
+  - fedward_aggregator_sites
+  - fedward_aggregator_sites is a gauge
+  - fedward_aggregator_sites_lost_total
+  - fedward_aggregator_sites_lost_total is a counter
+  - fedward_aggregator_sites_lost_total{site}
+  - fedward_aggregator_sites{state}
+  - fedward_aggregator_spool_bytes
+  - fedward_aggregator_spool_bytes is a gauge
+  - fedward_aggregator_stage_duration_seconds
+  - fedward_aggregator_stage_duration_seconds is a histogram
+  - fedward_aggregator_stage_duration_seconds{stage}
+  - fedward_aggregator_state
+  - fedward_aggregator_state is a gauge
+  - fedward_aggregator_state{state}
+  - fedward_aggregator_storage_full
+  - fedward_aggregator_storage_full is a gauge
+  - fedward_aggregator_updates_arrived
+  - fedward_aggregator_updates_arrived is a gauge
+  - fedward_aggregator_updates_total
+  - fedward_aggregator_updates_total is a counter
+  - fedward_aggregator_updates_total{site}
+  - fedward_aggregator_volume_free_bytes
+  - fedward_aggregator_volume_free_bytes is a gauge
+  - fedward_aggregator_volume_size_bytes
+  - fedward_aggregator_volume_size_bytes is a gauge
+  - fedward_gateway_attending
+  - fedward_gateway_attending is a gauge
+  - fedward_gateway_attending{job_namespace}
+  - fedward_gateway_attending{job_name}
+  - fedward_gateway_audit_entries_total
+  - fedward_gateway_audit_entries_total is a counter
+  - fedward_gateway_budget_epsilon
+  - fedward_gateway_budget_epsilon is a gauge
+  - fedward_gateway_budget_epsilon{dataset}
+  - fedward_gateway_budget_epsilon{unit}
+  - fedward_gateway_build_info
+  - fedward_gateway_build_info is a info
+  - fedward_gateway_build_info{version}
+  - fedward_gateway_bytes_total
+  - fedward_gateway_bytes_total is a counter
+  - fedward_gateway_bytes_total{direction}
+  - fedward_gateway_bytes_total{job_namespace}
+  - fedward_gateway_bytes_total{job_name}
+  - fedward_gateway_calls_failed_total
+  - fedward_gateway_calls_failed_total is a counter
+  - fedward_gateway_calls_failed_total{call}
+  - fedward_gateway_certificate_not_after_timestamp_seconds
+  - fedward_gateway_certificate_not_after_timestamp_seconds is a gauge
+  - fedward_gateway_closed
+  - fedward_gateway_closed is a gauge
+  - fedward_gateway_evaluations_total
+  - fedward_gateway_evaluations_total is a counter
+  - fedward_gateway_evaluations_total{job_namespace}
+  - fedward_gateway_evaluations_total{job_name}
+  - fedward_gateway_filter_seconds
+  - fedward_gateway_filter_seconds is a histogram
+  - fedward_gateway_hub_connected
+  - fedward_gateway_hub_connected is a gauge
+  - fedward_gateway_hub_connected{job_namespace}
+  - fedward_gateway_hub_connected{job_name}
+  - fedward_gateway_ledger_entries
+  - fedward_gateway_ledger_entries is a gauge
+  - fedward_gateway_refusals_total
+  - fedward_gateway_refusals_total is a counter
+  - fedward_gateway_refusals_total{job_namespace}
+  - fedward_gateway_refusals_total{job_name}
+  - fedward_gateway_refusals_total{reason}
+  - fedward_gateway_released_total
+  - fedward_gateway_released_total is a counter
+  - fedward_gateway_released_total{job_namespace}
+  - fedward_gateway_released_total{job_name}
+  - fedward_gateway_spent_epsilon
+  - fedward_gateway_spent_epsilon is a gauge
+  - fedward_gateway_spent_epsilon{dataset}
+  - fedward_gateway_spent_epsilon{unit}
+  - fedward_gateway_unbounded
+  - fedward_gateway_unbounded is a gauge
+  - fedward_gateway_unbounded{dataset}
+  - fedward_gateway_unbounded{unit}
+  - fedward_gateway_uncharged_rounds
+  - fedward_gateway_uncharged_rounds is a gauge
+  - fedward_gateway_volume_free_bytes
+  - fedward_gateway_volume_free_bytes is a gauge
+  - fedward_gateway_volume_free_bytes{volume}
+  - fedward_gateway_volume_size_bytes
+  - fedward_gateway_volume_size_bytes is a gauge
+  - fedward_gateway_volume_size_bytes{volume}
+  - fedward_operator_api_calls_total
+  - fedward_operator_api_calls_total is a counter
+  - fedward_operator_api_calls_total{code}
+  - fedward_operator_api_calls_total{server}
+  - fedward_operator_api_calls_total{verb}
+  - fedward_operator_authority_not_after_timestamp_seconds
+  - fedward_operator_authority_not_after_timestamp_seconds is a gauge
+  - fedward_operator_authority_not_before_timestamp_seconds
+  - fedward_operator_authority_not_before_timestamp_seconds is a gauge
+  - fedward_operator_build_info
+  - fedward_operator_build_info is a info
+  - fedward_operator_build_info{role}
+  - fedward_operator_build_info{version}
+  - fedward_operator_dataset_cases
+  - fedward_operator_dataset_cases is a gauge
+  - fedward_operator_dataset_cases{dataset}
+  - fedward_operator_gpus_allowed
+  - fedward_operator_gpus_allowed is a gauge
+  - fedward_operator_gpus_used
+  - fedward_operator_gpus_used is a gauge
+  - fedward_operator_hub_connected
+  - fedward_operator_hub_connected is a gauge
+  - fedward_operator_job_aggregator_failures
+  - fedward_operator_job_aggregator_failures is a gauge
+  - fedward_operator_job_aggregator_failures{job_namespace}
+  - fedward_operator_job_aggregator_failures{job_name}
+  - fedward_operator_job_attempt
+  - fedward_operator_job_attempt is a gauge
+  - fedward_operator_job_attempt{job_namespace}
+  - fedward_operator_job_attempt{job_name}
+  - fedward_operator_job_condition
+  - fedward_operator_job_condition is a gauge
+  - fedward_operator_job_condition{condition}
+  - fedward_operator_job_condition{job_namespace}
+  - fedward_operator_job_condition{job_name}
+  - fedward_operator_job_condition{reason}
+  - fedward_operator_job_created_timestamp_seconds
+  - fedward_operator_job_created_timestamp_seconds is a gauge
+  - fedward_operator_job_created_timestamp_seconds{job_namespace}
+  - fedward_operator_job_created_timestamp_seconds{job_name}
+  - fedward_operator_job_evaluated_round
+  - fedward_operator_job_evaluated_round is a gauge
+  - fedward_operator_job_evaluated_round{job_namespace}
+  - fedward_operator_job_evaluated_round{job_name}
+  - fedward_operator_job_metric
+  - fedward_operator_job_metric is a gauge
+  - fedward_operator_job_metric_direction
+  - fedward_operator_job_metric_direction is a gauge
+  - fedward_operator_job_metric_direction{job_namespace}
+  - fedward_operator_job_metric_direction{job_name}
+  - fedward_operator_job_metric_direction{metric}
+  - fedward_operator_job_metric{job_namespace}
+  - fedward_operator_job_metric{job_name}
+  - fedward_operator_job_metric{metric}
+  - fedward_operator_job_model_has_site
+  - fedward_operator_job_model_has_site is a gauge
+  - fedward_operator_job_model_has_site{job_namespace}
+  - fedward_operator_job_model_has_site{job_name}
+  - fedward_operator_job_model_has_site{site}
+  - fedward_operator_job_model_round
+  - fedward_operator_job_model_round is a gauge
+  - fedward_operator_job_model_round{job_namespace}
+  - fedward_operator_job_model_round{job_name}
+  - fedward_operator_job_model_score
+  - fedward_operator_job_model_score is a gauge
+  - fedward_operator_job_model_score{job_namespace}
+  - fedward_operator_job_model_score{job_name}
+  - fedward_operator_job_model_score{metric}
+  - fedward_operator_job_planned_epsilon
+  - fedward_operator_job_planned_epsilon is a gauge
+  - fedward_operator_job_planned_epsilon{caveat}
+  - fedward_operator_job_planned_epsilon{job_namespace}
+  - fedward_operator_job_planned_epsilon{job_name}
+  - fedward_operator_job_planned_epsilon{unit}
+  - fedward_operator_job_queue_position
+  - fedward_operator_job_queue_position is a gauge
+  - fedward_operator_job_queue_position{job_namespace}
+  - fedward_operator_job_queue_position{job_name}
+  - fedward_operator_job_round
+  - fedward_operator_job_round is a gauge
+  - fedward_operator_job_rounds
+  - fedward_operator_job_rounds is a gauge
+  - fedward_operator_job_rounds{job_namespace}
+  - fedward_operator_job_rounds{job_name}
+  - fedward_operator_job_round{job_namespace}
+  - fedward_operator_job_round{job_name}
+  - fedward_operator_job_score
+  - fedward_operator_job_score is a gauge
+  - fedward_operator_job_score{job_namespace}
+  - fedward_operator_job_score{job_name}
+  - fedward_operator_job_score{metric}
+  - fedward_operator_job_site_labels_doubtful
+  - fedward_operator_job_site_labels_doubtful is a gauge
+  - fedward_operator_job_site_labels_doubtful{job_namespace}
+  - fedward_operator_job_site_labels_doubtful{job_name}
+  - fedward_operator_job_site_labels_doubtful{reason}
+  - fedward_operator_job_site_labels_doubtful{site}
+  - fedward_operator_job_site_metric
+  - fedward_operator_job_site_metric is a gauge
+  - fedward_operator_job_site_metric{job_namespace}
+  - fedward_operator_job_site_metric{job_name}
+  - fedward_operator_job_site_metric{metric}
+  - fedward_operator_job_site_metric{site}
+  - fedward_operator_job_site_round
+  - fedward_operator_job_site_round is a gauge
+  - fedward_operator_job_site_round{job_namespace}
+  - fedward_operator_job_site_round{job_name}
+  - fedward_operator_job_site_round{site}
+  - fedward_operator_job_site_state
+  - fedward_operator_job_site_state is a gauge
+  - fedward_operator_job_site_state{job_namespace}
+  - fedward_operator_job_site_state{job_name}
+  - fedward_operator_job_site_state{site}
+  - fedward_operator_job_site_state{state}
+  - fedward_operator_job_sites_ready
+  - fedward_operator_job_sites_ready is a gauge
+  - fedward_operator_job_sites_ready{job_namespace}
+  - fedward_operator_job_sites_ready{job_name}
+  - fedward_operator_job_sites_wanted
+  - fedward_operator_job_sites_wanted is a gauge
+  - fedward_operator_job_sites_wanted{job_namespace}
+  - fedward_operator_job_sites_wanted{job_name}
+  - fedward_operator_job_state
+  - fedward_operator_job_state is a gauge
+  - fedward_operator_job_state{job_namespace}
+  - fedward_operator_job_state{job_name}
+  - fedward_operator_job_state{state}
+  - fedward_operator_job_tracked
+  - fedward_operator_job_tracked is a gauge
+  - fedward_operator_job_tracked{job_namespace}
+  - fedward_operator_job_tracked{job_name}
+  - fedward_operator_leading
+  - fedward_operator_leading is a gauge
+  - fedward_operator_membership_not_after_timestamp_seconds
+  - fedward_operator_membership_not_after_timestamp_seconds is a gauge
+  - fedward_operator_objects_cached
+  - fedward_operator_objects_cached is a gauge
+  - fedward_operator_objects_cached{kind}
+  - fedward_operator_policy_budget_epsilon
+  - fedward_operator_policy_budget_epsilon is a gauge
+  - fedward_operator_policy_budget_epsilon{dataset}
+  - fedward_operator_policy_budget_epsilon{unit}
+  - fedward_operator_policy_ready
+  - fedward_operator_policy_ready is a gauge
+  - fedward_operator_queue_age_seconds
+  - fedward_operator_queue_age_seconds is a gauge
+  - fedward_operator_queue_age_seconds{kind}
+  - fedward_operator_queue_depth
+  - fedward_operator_queue_depth is a gauge
+  - fedward_operator_queue_depth{kind}
+  - fedward_operator_reconcile_seconds
+  - fedward_operator_reconcile_seconds is a histogram
+  - fedward_operator_reconcile_seconds{kind}
+  - fedward_operator_reconciles_total
+  - fedward_operator_reconciles_total is a counter
+  - fedward_operator_reconciles_total{kind}
+  - fedward_operator_reconciles_total{result}
+  - fedward_operator_site_connected
+  - fedward_operator_site_connected is a gauge
+  - fedward_operator_site_connected{site}
+  - fedward_operator_site_gpus
+  - fedward_operator_site_gpus is a gauge
+  - fedward_operator_site_gpus{site}
+  - fedward_operator_site_job_queue_position
+  - fedward_operator_site_job_queue_position is a gauge
+  - fedward_operator_site_job_queue_position{job_namespace}
+  - fedward_operator_site_job_queue_position{job_name}
+  - fedward_operator_site_job_reason
+  - fedward_operator_site_job_reason is a gauge
+  - fedward_operator_site_job_reason{job_namespace}
+  - fedward_operator_site_job_reason{job_name}
+  - fedward_operator_site_job_reason{reason}
+  - fedward_operator_site_job_reason{site_job}
+  - fedward_operator_site_job_reason{state}
+  - fedward_operator_site_job_state
+  - fedward_operator_site_job_state is a gauge
+  - fedward_operator_site_job_state{job_namespace}
+  - fedward_operator_site_job_state{job_name}
+  - fedward_operator_site_job_state{state}
+  - fedward_operator_site_last_seen_timestamp_seconds
+  - fedward_operator_site_last_seen_timestamp_seconds is a gauge
+  - fedward_operator_site_last_seen_timestamp_seconds{site}
+  - fedward_operator_site_revoked
+  - fedward_operator_site_revoked is a gauge
+  - fedward_operator_site_revoked{site}
+  - fedward_operator_synced
+  - fedward_operator_synced is a gauge
+  - fedward_operator_watch_restarts_total
+  - fedward_operator_watch_restarts_total is a counter
+  - fedward_operator_watch_restarts_total{cause}
+  - fedward_operator_watch_restarts_total{kind}
+  - fedward_tracker_build_info
+  - fedward_tracker_build_info is a info
+  - fedward_tracker_build_info{version}
+  - fedward_tracker_failures_total
+  - fedward_tracker_failures_total is a counter
+  - fedward_tracker_logged_round
+  - fedward_tracker_logged_round is a gauge
+  - fedward_tracker_server_up
+  - fedward_tracker_server_up is a gauge
+  - fedward_trainer_amp_scale
+  - fedward_trainer_amp_scale is a gauge
+  - fedward_trainer_amp_scale{job_namespace}
+  - fedward_trainer_amp_scale{job_name}
+  - fedward_trainer_cases_per_second
+  - fedward_trainer_cases_per_second is a gauge
+  - fedward_trainer_cases_per_second{job_namespace}
+  - fedward_trainer_cases_per_second{job_name}
+  - fedward_trainer_cases_total
+  - fedward_trainer_cases_total is a counter
+  - fedward_trainer_cases_total{job_namespace}
+  - fedward_trainer_cases_total{job_name}
+  - fedward_trainer_data_wait_ratio
+  - fedward_trainer_data_wait_ratio is a gauge
+  - fedward_trainer_data_wait_ratio{job_namespace}
+  - fedward_trainer_data_wait_ratio{job_name}
+  - fedward_trainer_gpu_memory_size_bytes
+  - fedward_trainer_gpu_memory_size_bytes is a gauge
+  - fedward_trainer_gpu_memory_size_bytes{job_namespace}
+  - fedward_trainer_gpu_memory_size_bytes{job_name}
+  - fedward_trainer_gpu_memory_used_bytes
+  - fedward_trainer_gpu_memory_used_bytes is a gauge
+  - fedward_trainer_gpu_memory_used_bytes{job_namespace}
+  - fedward_trainer_gpu_memory_used_bytes{job_name}
+  - fedward_trainer_gpu_utilisation_ratio
+  - fedward_trainer_gpu_utilisation_ratio is a gauge
+  - fedward_trainer_gpu_utilisation_ratio{job_namespace}
+  - fedward_trainer_gpu_utilisation_ratio{job_name}
+  - fedward_trainer_last_heard_timestamp_seconds
+  - fedward_trainer_last_heard_timestamp_seconds is a gauge
+  - fedward_trainer_last_heard_timestamp_seconds{job_namespace}
+  - fedward_trainer_last_heard_timestamp_seconds{job_name}
+  - fedward_trainer_loss
+  - fedward_trainer_loss is a gauge
+  - fedward_trainer_loss{job_namespace}
+  - fedward_trainer_loss{job_name}
+  - fedward_trainer_metric
+  - fedward_trainer_metric is a gauge
+  - fedward_trainer_metric{job_namespace}
+  - fedward_trainer_metric{job_name}
+  - fedward_trainer_metric{metric}
+  - fedward_trainer_progress_ratio
+  - fedward_trainer_progress_ratio is a gauge
+  - fedward_trainer_progress_ratio{job_namespace}
+  - fedward_trainer_progress_ratio{job_name}
+  - fedward_trainer_round
+  - fedward_trainer_round is a gauge
+  - fedward_trainer_round{job_namespace}
+  - fedward_trainer_round{job_name}
+  - fedward_trainer_score
+  - fedward_trainer_score is a gauge
+  - fedward_trainer_score{job_namespace}
+  - fedward_trainer_score{job_name}
+  - fedward_trainer_score{metric}
+  - fedward_trainer_stage
+  - fedward_trainer_stage is a gauge
+  - fedward_trainer_stage_seconds_total
+  - fedward_trainer_stage_seconds_total is a counter
+  - fedward_trainer_stage_seconds_total{job_namespace}
+  - fedward_trainer_stage_seconds_total{job_name}
+  - fedward_trainer_stage_seconds_total{stage}
+  - fedward_trainer_stage{job_namespace}
+  - fedward_trainer_stage{job_name}
+  - fedward_trainer_stage{stage}
+  alerts:
+  - FedwardAggregatorCertificateExpiring
+  - FedwardAggregatorMissing
+  - FedwardAggregatorNodeUnreachable
+  - FedwardAggregatorStorageFull
+  - FedwardAggregatorStorageLow
+  - FedwardApprovalPending
+  - FedwardBudgetNearlySpent
+  - FedwardCACertificateExpiring
+  - FedwardGatewayCertificateExpiring
+  - FedwardGatewayClosed
+  - FedwardGatewayDisconnected
+  - FedwardGatewayMissing
+  - FedwardGatewayRefusalsRising
+  - FedwardGatewayStorageLow
+  - FedwardHubOperatorLeaderless
+  - FedwardHubOperatorMissing
+  - FedwardHubOperatorStuck
+  - FedwardHubUnreachable
+  - FedwardJobFailed
+  - FedwardJobFailingRepeatedly
+  - FedwardJobNeedsRepair
+  - FedwardJobNotTracked
+  - FedwardLedgerBehind
+  - FedwardPodWaiting
+  - FedwardPolicyNotReady
+  - FedwardQuorumAtRisk
+  - FedwardRefusalsRising
+  - FedwardRoundStuck
+  - FedwardScoreFalling
+  - FedwardSiteCertificateExpiring
+  - FedwardSiteDiverging
+  - FedwardSiteLabelsDoubtful
+  - FedwardSiteLost
+  - FedwardSiteNotCounted
+  - FedwardSiteOffline
+  - FedwardSiteOperatorMissing
+  - FedwardSiteOperatorStuck
+  - FedwardSiteUpdatesDoubtful
+  - FedwardTrainerFailed
+  - FedwardTrainerMostlyIdle
+  - FedwardTrainerNodeUnreachable
+  - FedwardTrainerStuck
+  - FedwardTrainerWaiting
+  - FedwardTrainerWaitsForData
+  variables:
+  - FEDWARD_CACHE_BYTES
+  - FEDWARD_DATA
+  - FEDWARD_GPU_MEMORY_BYTES
+  - FEDWARD_MEMORY_BYTES
+  - FEDWARD_PRETRAINED
+  - FEDWARD_RECORD_FOLDER
+  - FEDWARD_ROUNDS
+  - FEDWARD_RUN
