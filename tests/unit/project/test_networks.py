@@ -29,7 +29,7 @@ RELEASED = {
     "fedward_cli.jobs.automatic": {"initial is FALLBACK_SLICE_NETWORK"},  # for the argument `starts_from_resnet`
     "fedward_imaging.classification.layers": {"MobileNetBackbone"},  # for the argument `mobilenet_channels`
 }
-"""The expressions that name a network only to keep a released name working; None stands for the whole module."""
+"""The expressions that may name a network, by module."""
 
 DEFAULTS = [name for name, value in vars(table).items() if isinstance(value, BuiltInNetwork)]
 WEIGHTS = [name for name, value in vars(pretrained).items() if isinstance(value, pretrained.PretrainedWeights)]
