@@ -36,6 +36,7 @@ from fedward_protocol.privacy.composition import JobLoss
 from fedward_protocol.tensors import TensorFile
 from fedward_server.journal import Journal
 from hack.freezing import freeze, origin
+from hack.releases import ROOT
 
 ENCODINGS = ("fp32", "sparse", "fp16", "bf16", "int8")
 ROUNDS = Rounds(count=3, quorum=3, deadline_s=100, grace_s=10)
@@ -191,6 +192,12 @@ async def write_audit_archive(folder: Path) -> dict:
     return {"spent": pod.spent(), "heads": {name: verify(folder / name).head for name in ("archive", "audit")}}
 
 
+async def write_definitions(folder: Path) -> dict:
+    """Copy the definitions under which an API server stores the resources."""
+    shutil.copytree(ROOT / "charts/common/files/crds", folder, dirs_exist_ok=True)
+    return {}
+
+
 def emptied(folder: Path) -> Path:
     """Return the folder without any contents."""
     shutil.rmtree(folder, ignore_errors=True)
@@ -205,11 +212,13 @@ WRITERS = {
     "update": write_updates,
     "ledger": write_ledger,
     "audit-archive": write_audit_archive,
+    "definitions": write_definitions,
 }
 
 if __name__ == "__main__":
     version, *kinds = sys.argv[1:]
     for kind in kinds or WRITERS:
         sample = emptied(origin(kind, version))
-        (sample / "expected.json").write_text(json.dumps(asyncio.run(WRITERS[kind](sample))) + "\n")
+        if expected := asyncio.run(WRITERS[kind](sample)):
+            (sample / "expected.json").write_text(json.dumps(expected) + "\n")
         freeze(sample, kind, version)
