@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 from typing import Annotated
 
@@ -114,7 +115,8 @@ def export(
     if disclosure := disclosure_warning(out / WEIGHTS):
         warn(f"warning: {disclosure}")
     if (out / "load.py").exists():
-        typer.echo(printable(f"MONAI's tools read models/model.pt; write it with: python {out / 'load.py'}"))
+        script = shlex.quote(str(out / "load.py"))
+        typer.echo(printable(f"MONAI's tools read models/model.pt; write it with: python {script}"))
 
 
 def resend(

@@ -30,10 +30,9 @@ def import_text(report: ImportReport, out: Path) -> str:
         f"  state     {report.state} has mapping.csv and findings.csv",
         "Keep the state away from trainers. Faces and burnt-in text are not removed.",
     ]
-    if report.classes:
-        lines.append(f"Next: fedward data check {out} {' '.join(f'--target {quote(name)}' for name in report.classes)}")
-    elif report.labelled:
-        lines.append(f"Next: fedward data check {out}")
+    if report.classes or report.labelled:
+        targets = "".join(f" --target {quote(name)}" for name in report.classes)
+        lines.append(f"Next: fedward data check {quote(str(out))}{targets}")
     return "\n".join(map(visible, lines))
 
 

@@ -6,6 +6,7 @@ applying to it.
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
@@ -191,7 +192,8 @@ def _split(site: str, dataset: Dataset, earlier: EarlierCases | None) -> _Site:
     checked = dataset.check(case_reader(dataset.channels, reading_threads()))
     used = used_after(checked, earlier) if earlier else checked.used
     if not used:
-        raise InputError(f"{site} has no usable case; for details run: fedward data check {dataset.folder.root}")
+        root = shlex.quote(str(dataset.folder.root))
+        raise InputError(f"{site} has no usable case; for details run: fedward data check {root}")
     counts = Counter(case.name for case in dataset.folder.cases)
     if repeated := sorted({each.case.name for each in used if counts[each.case.name] > 1}):
         raise InputError(f"{site}: several cases have the name {listed(repeated)}; give each case its own name")

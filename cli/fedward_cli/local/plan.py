@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -223,7 +224,8 @@ def notes(job: JobFile) -> list[str]:
         )
     if job.policies:
         return found + [f"a local run ignores spec.{name}" for name in _FOR_CLUSTERS if name in spec.model_fields_set]
-    hub = f"sites, data and privacy budgets are checked by the hub: kubectl apply --dry-run=server -f {job.path}"
+    file = shlex.quote(str(job.path))
+    hub = f"sites, data and privacy budgets are checked by the hub: kubectl apply --dry-run=server -f {file}"
     return [*found, hub]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
@@ -55,7 +56,7 @@ def tracked(folder: Folder, tracking: Tracking | None, say: Callable[[str], None
             process.terminate()
             output.join()
     if process.returncode:
-        say(f"log the rest later with: fedward track {folder.out}")
+        say(f"log the rest later with: fedward track {shlex.quote(str(folder.out))}")
 
 
 def _pass_on(lines: Iterable[str], say: Callable[[str], None]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
@@ -179,10 +180,11 @@ def _guessed_positives(given: Mapping[str, Any], plan: Plan, earlier: EarlierMod
         classes = target.classes or ()
         if len(classes) == 2 and class_name(target.name) not in settled and not names_show_positive(*classes):
             negative, positive = classes
+            option = shlex.quote(f"{target.name}={negative},{positive}")
             yield Advice(
                 f"{positive} is the positive class of {target.name} only because it sorts last, and the wrong choice "
                 "swaps sensitivity and specificity",
-                f"give the order, as in --target {target.name}={negative},{positive}",
+                f"give the order, as in --target {option}",
             )
 
 

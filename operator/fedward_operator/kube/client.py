@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import json
+import shlex
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -78,7 +79,7 @@ async def load_configuration(kubeconfig: Path | None = None) -> Configuration:
     try:
         await load_kube_config(str(kubeconfig), client_configuration=configuration, persist_config=False)
     except Exception:  # noqa: BLE001 whatever is wrong in the file: the package's errors quote it, tokens included
-        show = f"kubectl --kubeconfig {kubeconfig} config view --minify"
+        show = f"kubectl --kubeconfig {shlex.quote(str(kubeconfig))} config view --minify"
         raise ValueError(f"the kubeconfig {kubeconfig} has no usable context; see {show}") from None
     return configuration
 
