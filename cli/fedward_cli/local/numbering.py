@@ -22,7 +22,8 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.continuation import longer_plan, remove
 from fedward_cli.local.missing_tests import lacks_tests
-from fedward_cli.local.outdated import changed_sites, changes_since
+from fedward_cli.local.outdated import changed_sites, changes_since, files_have_changed
+from fedward_cli.local.rereading import other_reading
 from fedward_cli.records import RESULT, read_result
 from fedward_protocol.reasons import RefusedError
 
@@ -34,7 +35,7 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
     """Yield the folder for a run: `out`, or else the folder in which this job was begun, or else a new numbered one.
 
     A run that has completed on earlier data is not this job's result, so it is passed over. So is one whose script has
-    worked in the user's folder.
+    worked in the user's folder, and any whose data this release reads differently.
     """
     if out is not None:
         yield out
@@ -45,17 +46,15 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
     # The job's name is that of its folder, which may have been renamed.
     renamed = sorted(set(RUNS.glob("*")) - set(newest_first), reverse=True) if job.is_named_after_folder else []
     same_job = [path for path in (*newest_first, *renamed) if is_run_of(path, job)]
-    current = (path for path in same_job if not may_have_read_other_files(path) and not _is_outdated(path, job))
+    current = (path for path in same_job if not _why_passed_over(path, job))
     false_starts = (path for path in newest_first[:1] if is_false_start(path) and not is_in_use(Folder(path)))
     if reusable := next(current, None) or next(false_starts, None):
         yield reusable
         return
     is_first = not RUNS.exists()
     path = _claim(name, max(existing, default=0) + 1)
-    if same_job and may_have_read_other_files(same_job[0]):
-        say(f"starting a new run in {path}, because {_in_users_folder(same_job[0])}")
-    elif same_job:
-        say(f"starting a new run in {path}, because the data have changed since {same_job[0]}")
+    if same_job:
+        say(f"starting a new run in {path}, because {_why_passed_over(same_job[0], job)}")
     elif newest_first:
         last = shlex.quote(str(newest_first[0]))
         hint = f"; to add rounds to {last} instead, use --out {last}" if _adds_rounds(newest_first[0], job) else ""
@@ -67,6 +66,21 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
             path.rmdir()
             if is_first:
                 RUNS.rmdir()
+
+
+def _why_passed_over(path: Path, job: JobFile) -> str:
+    """Return why a run of this job is neither resumed nor today's result; "" if it is."""
+    if may_have_read_other_files(path):
+        return _in_users_folder(path)
+    if _is_outdated(path, job):
+        return f"the data have changed since {path}"
+    folder = Folder(path)
+    for site, root in job.data_folders().items():
+        other = other_reading(folder, site, root)
+        # A stopped run goes on with corrected files, whose differences say nothing about the release.
+        if other and not files_have_changed(folder, site, root):
+            return f"at {site}, {other} (compared with {path})"
+    return ""
 
 
 def comparison_folder(default: Path, say: Callable[[str], None]) -> Path:

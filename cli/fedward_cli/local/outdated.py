@@ -11,6 +11,7 @@ from fedward_cli.data.copies import changed_sources
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_data import digest_path, record_start, stored_digest
+from fedward_cli.local.rereading import other_reading, record_release
 from fedward_cli.records import Problem, Result, read_result
 from fedward_cli.records.findings import RESULT_OUTDATED
 from fedward_cli.report.findings import write_result
@@ -24,8 +25,13 @@ def has_data_of(run: Folder, site: str, folder: Path) -> bool:
     return bool(digest) and DataFiles(folder, run.out).are_same_as(digest)
 
 
+def files_have_changed(run: Folder, site: str, folder: Path) -> bool:
+    """Return whether a folder is known to hold other files than a run has used at a site."""
+    return bool(stored_digest(run, site)) and not has_data_of(run, site, folder)
+
+
 def changed_sites(folder: Folder, data: Mapping[str, Path]) -> list[str]:
-    """Return the sites whose data are not those that the run in a folder has last read."""
+    """Return the sites whose data are not those that the run in a folder has last read, or now read differently."""
     try:
         result = read_result(folder.out)
     except (OSError, InputError):
@@ -35,8 +41,8 @@ def changed_sites(folder: Folder, data: Mapping[str, Path]) -> list[str]:
         if result is not None and result.state == "Completed":
             has_changed = bool(changes_since(result, folder, site, root))
         else:
-            has_changed = bool(stored_digest(folder, site)) and not has_data_of(folder, site, root)
-        if has_changed:
+            has_changed = files_have_changed(folder, site, root)
+        if has_changed or other_reading(folder, site, root):
             changed.append(site)
     return changed
 
@@ -50,6 +56,7 @@ def reading_data(folder: Folder, plan: Plan, data: Mapping[str, Path]) -> Iterat
     listed = {site: DataFiles(root, folder.out) for site, root in data.items()}
     for site, files in listed.items():
         record_start(folder, site, files.digest(), {name: each.digest() for name, each in files.sites.items()})
+        record_release(folder, site)
     try:
         yield
     finally:
@@ -64,17 +71,19 @@ def _record_end(folder: Folder, site: str, root: Path) -> None:
 
 
 def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
-    """Return a completed run's result with a warning for each site whose data files have changed since the run.
+    """Return a completed run's result with a warning for each site whose data have changed or now read differently.
 
     The changed source of copied sites gets one too. `result.json` is written again if its warnings change.
     """
     problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
     for site, root in data.items():
-        newer = changes_since(result, folder, site, root)
-        if not newer:
+        if newer := changes_since(result, folder, site, root):
+            effect = "are" if stored_digest(folder, site) else "may be"
+            detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
+        elif other := other_reading(folder, site, root):
+            detail = f"{other}, so the run's model, scores and findings may rest on misread files"
+        else:
             continue
-        effect = "are" if stored_digest(folder, site) else "may be"
-        detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
         problems.append(
             Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Run again with a new --out folder.")
         )

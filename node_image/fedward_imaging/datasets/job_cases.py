@@ -14,6 +14,7 @@ from typing import Any, Generic
 from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, T
 from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
+from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.enrolment import Candidate, EarlierCases
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Data
@@ -132,6 +133,11 @@ def used_after(checked: CheckedDataset[T], earlier: EarlierCases) -> list[Placed
     """Return the cases that a new job would use if it continued the `earlier` ones, each with its split in that job."""
     splits = checked.dataset.enrolment.predict(_candidates(checked), earlier)
     return [replace(each, split=split) for each, split in zip(checked.cases, splits, strict=True) if split in SPLITS]
+
+
+def count_differences(checked: CheckedDataset[T], key: bytes, cohort: Cohort) -> int:
+    """Return how many cases differ from those that a job with this cohort has last read. Nothing is reported."""
+    return checked.dataset.enrolment.count_differences(_candidates(checked), key, cohort)
 
 
 def _candidates(checked: CheckedDataset[T]) -> list[Candidate]:

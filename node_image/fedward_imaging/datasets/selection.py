@@ -5,7 +5,7 @@ What the hospital declares about the dataset is not here, but in the dataset's o
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import wanted_channels
@@ -13,7 +13,7 @@ from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data, Evaluation, Plan, Script, Training
 from fedward_protocol.program_syntax import may_report_epsilon
-from fedward_protocol.tasks import BuiltInTask
+from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +80,15 @@ class Selection:
             joins_near_copies=not may_be_private(plan.training, plan.evaluation, plan.model.script),
             searches_near_copies=not is_external,
             min_cases=min_cases,
+        )
+
+    @classmethod
+    def for_program(cls, plan: Plan, *, is_external: bool = False, min_cases: int = 0) -> Selection:
+        """Return the settings of `for_job` for a researcher's program that calls `federation.cases()`."""
+        return replace(
+            cls.for_job(plan, is_external=is_external, min_cases=min_cases),
+            data=plan.data.with_known_format(),
+            task=task_of_job(None, has_targets=bool(plan.data.targets)),
         )
 
     @classmethod

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -21,7 +21,6 @@ from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tasks import task_of_job
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,11 +47,7 @@ def load_cases(job: Job) -> SiteCases:
     plan = Plan.model_validate(job.plan)
     if not all(job.classes.values()):
         raise RefusedError(Reason.LABEL_CONVENTION, "a target has no classes; list them in data.targets")
-    selection = replace(
-        Selection.for_job(plan, is_external=plan.is_external(job.site), min_cases=job.min_cases),
-        data=plan.data.with_known_format(),
-        task=task_of_job(None, has_targets=bool(plan.data.targets)),
-    )
+    selection = Selection.for_program(plan, is_external=plan.is_external(job.site), min_cases=job.min_cases)
     splits = [_split(root, selection) for root in job.folders]
     classes = job.classes
     read = partial(_read, selection, job.labels)

@@ -276,6 +276,30 @@ class Enrolment:
         members = trial._new_members(candidates, earlier.members, _log.debug)
         return trial._parts(candidates, trial._match(members, candidates), members)
 
+    def count_differences(self, candidates: Sequence[Candidate], key: bytes, cohort: Cohort) -> int:
+        """Return how many cases differ from those that the job with this cohort and key has last read.
+
+        A case differs if it has another content, patient or declared split, or has become usable or unusable.
+        """
+        trial = Enrolment(self._root, has_test=self._has_test, is_external=self._is_external, matches=self.matches)
+        trial._key = key
+        matched = trial._match(cohort.members, candidates)
+        usable = [(case, member) for case, member in zip(candidates, matched, strict=True) if case.is_usable]
+        known = [(case, member) for case, member in usable if member is not None and not member.has_left]
+        used = [(case, member) for case, member in known if member.part in USED_PARTS]
+        intact = {each for each in cohort.members if each.part in USED_PARTS and not each.has_left}
+        intact = {each for each in intact if each.case not in cohort.altered}
+        differing = intact - {member for case, member in used if not trial._changed_contents(case, member)}
+        # Only a case that has been read has a fingerprint.
+        differing |= {member for _, member in known if member.part == "unused" and not member.image}
+        # Patients may get other names, as long as the same cases belong together.
+        patients = {(member.patient, case.patient) for case, member in used}
+        earlier, later = Counter(then for then, _ in patients), Counter(now for _, now in patients)
+        differing |= {member for case, member in used if earlier[member.patient] > 1 or later[case.patient] > 1}
+        added = sum(member is None for _, member in usable) - cohort.changes.waiting
+        moved = sum(case.is_held_out and case.part != member.part for case, member in used) - cohort.changes.other_split
+        return max(len(differing), moved) + max(added, 0)
+
     def _in_study(self, candidates: Sequence[Candidate], study: Sequence[Member]) -> Sequence[Candidate]:
         if not study:
             return candidates
