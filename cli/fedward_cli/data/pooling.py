@@ -19,8 +19,7 @@ from fedward_cli.errors import InputError
 from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.cases import SPLITS
 from fedward_imaging.datasets.job_cases import used_after
-from fedward_imaging.datasets.opened import Dataset
-from fedward_imaging.datasets.opening import case_reader, open_dataset
+from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
 from fedward_imaging.datasets.pooled import PooledDataset
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection

@@ -21,8 +21,7 @@ from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice
 from fedward_imaging.datasets.names import normal_name
-from fedward_imaging.datasets.opened import CheckedDataset, Dataset, Reader
-from fedward_imaging.datasets.opening import open_dataset, recorded_reader
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.subgroups import column_values

@@ -158,7 +158,7 @@ def _survey_with_or_without_labels(job: JobFile, say: Callable[[str], None]) -> 
         data = job.job.spec.data
         if job.job.spec.model.script is None or data.format != "auto" or data.names_labels:
             raise
-        from fedward_imaging.datasets.discovery.label_free import has_no_labels
+        from fedward_imaging.datasets.opening import has_no_labels
 
         if not all(map(has_no_labels, job.data_folders().values())):
             hint = f"if the program needs no masks or classes, add --set data.format={UNLABELLED}"

@@ -11,8 +11,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import RunSite
 from fedward_cli.folders.run_cohorts import key_file
 from fedward_imaging.cpu import reading_threads
-from fedward_imaging.datasets.opened import Dataset
-from fedward_imaging.datasets.opening import case_reader, open_dataset
+from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.programs.declarations import open_if_known
 from fedward_protocol.datasets.cohort import Member, pseudonym

@@ -20,8 +20,7 @@ from fedward_imaging.datasets.cases import Checked, Folder, T
 from fedward_imaging.datasets.classified_cases import Example, examples_of_job
 from fedward_imaging.datasets.job_cases import Split
 from fedward_imaging.datasets.names import wanted_channels
-from fedward_imaging.datasets.opened import CheckedDataset, Dataset
-from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset
 from fedward_imaging.datasets.selection import Selection, may_be_private
 from fedward_imaging.datasets.voxels.checks import check_each
 from fedward_imaging.datasets.voxels.scans import Scan

@@ -14,12 +14,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, Notice, T
+from fedward_imaging.datasets.common_grid import declared_grid_channel
 from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import invalid
-from fedward_imaging.datasets.discovery.label_free import find_unlabelled
+from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.opened import (
+    CheckedDataset,
     Dataset,
+    DeclaredCase,
     Exclusion,
     Reader,
     find_folder,
@@ -37,6 +40,25 @@ from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
+
+# This includes what other packages need from the modules that only this package may import.
+__all__ = [
+    "CheckedDataset",
+    "Dataset",
+    "DeclaredCase",
+    "Exclusion",
+    "Reader",
+    "declared_grid_channel",
+    "has_no_labels",
+    "open_dataset",
+    "open_without_labels",
+    "notices_for_program",
+    "find_labels",
+    "find_scan_patients",
+    "scan_reader",
+    "recorded_reader",
+    "case_reader",
+]
 
 
 def open_dataset(root: Path, selection: Selection) -> Dataset:

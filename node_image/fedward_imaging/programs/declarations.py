@@ -18,8 +18,14 @@ from fedward.declarations import Declarations, Declared
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.json_files import read_text
-from fedward_imaging.datasets.opened import Dataset, DeclaredCase, Exclusion
-from fedward_imaging.datasets.opening import notices_for_program, open_dataset, open_without_labels
+from fedward_imaging.datasets.opening import (
+    Dataset,
+    DeclaredCase,
+    Exclusion,
+    notices_for_program,
+    open_dataset,
+    open_without_labels,
+)
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.cohort import Part

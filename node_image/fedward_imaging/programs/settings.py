@@ -7,7 +7,7 @@ from typing import Any
 
 from fedward_autoconfig.programs import configure_program
 from fedward_autoconfig.spec.draft import ConfigurationError, show_names
-from fedward_imaging.datasets.discovery.label_free import has_no_labels
+from fedward_imaging.datasets.opening import has_no_labels
 from fedward_imaging.survey import survey
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError

@@ -19,7 +19,7 @@ from fedward_imaging.datasets.check_cache.encoding import decode, encode
 from fedward_imaging.datasets.check_cache.versions import digest_of
 from fedward_imaging.datasets.job_cases import preview_splits
 from fedward_imaging.datasets.names import wanted_channels
-from fedward_imaging.datasets.opened import CheckedDataset, Dataset
+from fedward_imaging.datasets.opening import CheckedDataset, Dataset
 from fedward_imaging.datasets.voxels.checks import check_case, check_each, has_same_voxels
 from fedward_imaging.datasets.voxels.recorded_checks import Facts, key_of_case
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
