@@ -61,8 +61,6 @@ def of_site_job(site_job: Manifest) -> Progress:
     return Progress(
         name=site_job["spec"]["job"]["name"],
         namespace=site_job["metadata"]["namespace"],
-        attempt=status.get("attempt", 0),
-        started=status.get("startedAt"),
         state=status.get("state", reasons.PENDING),
         message=status.get("message", ""),
         round=int(current),

@@ -78,8 +78,6 @@ def of_job(job: Manifest) -> Progress:
     return Progress(
         name=job["metadata"]["name"],
         namespace=job["metadata"].get("namespace", ""),
-        attempt=status.get("attempt", 0),
-        started=status.get("startTime"),
         state=status.get("state", "Pending"),
         message=message,
         round=status.get("round", 0),

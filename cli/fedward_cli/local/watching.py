@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from datetime import UTC
 from pathlib import Path
 
 from fedward_cli.errors import InputError
@@ -49,8 +48,6 @@ def read_progress(out: Path) -> Progress:
         sites=tuple(sites),
         outcome=None if state == "Running" else state,
         namespace=result.namespace,
-        attempt=result.attempt,
-        started=f"{result.started_at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
     )
 
 

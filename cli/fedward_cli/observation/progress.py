@@ -52,7 +52,6 @@ class Progress:
         round: The open round, or the last one.
         value: The job's metric of the last model that all sites evaluated, the mean over their cases.
         outcome: How the job ended; None while it runs.
-        started: When this attempt started, in ISO 8601.
         label: The display name of `value`, if it is not `metric`. A mean of AUCs ends in `_mean_of_sites`.
         evaluated_round: The round of the model on which `value` was measured; 0 for the initial model, None if unknown.
         is_sample: Whether the values are those of samples of the validation patients.
@@ -72,8 +71,6 @@ class Progress:
     sites: tuple[SiteProgress, ...]
     outcome: Literal["Completed", "Failed", "Stopped"] | None = None
     namespace: str = ""
-    attempt: int = 0
-    started: str | None = None
     label: str = field(default="", compare=False)
     evaluated_round: int | None = None
     trains_alone: bool = False

@@ -21,19 +21,13 @@ from fedward_cli.records.files import (
     ROUNDS,
     TABLES,
     WARNINGS,
-    Amount,
     AttemptNumber,
-    Count,
     Duration,
-    Moment,
-    Number,
-    UnixTime,
-    Value,
     parse,
     write_record,
 )
 from fedward_cli.records.findings import Finding
-from fedward_cli.records.metrics import Mean, Metrics, mean_over_sites, shown_metric
+from fedward_cli.records.metrics import Mean, Metrics, shown_metric
 from fedward_cli.records.preparation import Choice, Configuration, Warnings, read_configuration, read_warnings
 from fedward_cli.records.reading import read_result, scores_of
 from fedward_cli.records.result import (
@@ -49,25 +43,22 @@ from fedward_cli.records.result import (
     SiteResult,
 )
 from fedward_cli.records.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
-from fedward_cli.records.scores import SPLITS, CalibrationCurve, RocCurve, Score, Split
+from fedward_cli.records.scores import SPLITS, Score, Split
 from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.records import Record
 
 __all__ = [
-    "Amount",
     "AttemptNumber",
     "BASELINES",
     "BaselineRun",
     "Baselines",
     "CONFIGURATION",
-    "CalibrationCurve",
     "Choice",
     "Classification",
     "ClassifiedTarget",
     "ClosedRound",
     "ComparedScore",
     "Configuration",
-    "Count",
     "DataWarning",
     "Duration",
     "EXAMPLES",
@@ -81,9 +72,7 @@ __all__ = [
     "Mean",
     "Metrics",
     "ModelRecord",
-    "Moment",
     "Network",
-    "Number",
     "PrivacyLoss",
     "Problem",
     "REPORT",
@@ -93,7 +82,6 @@ __all__ = [
     "Record",
     "Release",
     "Result",
-    "RocCurve",
     "RoundRecord",
     "SPLITS",
     "Score",
@@ -102,11 +90,8 @@ __all__ = [
     "SiteResult",
     "Split",
     "TABLES",
-    "UnixTime",
-    "Value",
     "WARNINGS",
     "Warnings",
-    "mean_over_sites",
     "parse",
     "read_baselines",
     "read_closed",

@@ -20,7 +20,7 @@ from fedward_protocol.plan.aggregation import (
     NormClippedMean,
     TrimmedMean,
 )
-from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, Name, RegionName, Voxels, is_unset
+from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Name, is_unset
 from fedward_protocol.plan.data import Data, Fold, LabelValue, Target
 from fedward_protocol.plan.document import Ancestor, JobIdentity, Plan, explain_unreadable
 from fedward_protocol.plan.evaluation import (
@@ -73,7 +73,6 @@ __all__ = [
     "MOST_REGIONS",
     "MOST_ROUNDS",
     "Median",
-    "Millimetres",
     "Model",
     "Name",
     "Network",
@@ -84,7 +83,6 @@ __all__ = [
     "Percentile",
     "Plan",
     "Privacy",
-    "RegionName",
     "Rounds",
     "ScoreNoise",
     "Script",
@@ -96,7 +94,6 @@ __all__ = [
     "Training",
     "Transport",
     "TrimmedMean",
-    "Voxels",
     "explain_unreadable",
     "first_names",
     "generator",

@@ -25,7 +25,7 @@ OWN_MODULES = {
     },
 }
 """Besides the module in the network's row."""
-RELEASED = {
+EXCEPTIONS = {
     "fedward_cli.jobs.automatic": {"initial is FALLBACK_SLICE_NETWORK"},  # for the argument `starts_from_resnet`
     "fedward_imaging.classification.layers": {"MobileNetBackbone"},  # for the argument `mobilenet_channels`
 }
@@ -70,7 +70,7 @@ def test_only_the_table_and_a_networks_own_modules_name_it():
     found = []
     for path in paths:
         module = ".".join(path.relative_to(ROOT).with_suffix("").parts[1:])
-        allowed = RELEASED.get(module, ())
+        allowed = EXCEPTIONS.get(module, ())
         names = foreign_names(module)
         text = path.read_text()
         is_suspect = names.search(text) or any(name in text for name in (*DEFAULTS, *WEIGHTS, "network.name"))

@@ -20,7 +20,3 @@
 
 Add no further guess from headings or cells. A user declares what these rules miss.
 """
-
-from fedward_imaging.datasets.tables.table import Row, Table, read_table
-
-__all__ = ["Row", "Table", "read_table"]

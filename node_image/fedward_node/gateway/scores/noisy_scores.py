@@ -212,13 +212,8 @@ class NoisyReleases:
         for name, (value, count) in summary.scores().items():
             leaving.metrics[name].CopyFrom(pb.MeanMetric(sum=value * count, count=count))
 
-    async def spent_by_patients(self, token: JobToken) -> float:
-        """Return the ε that all jobs together have cost one patient of the dataset that the job token names."""
-        epsilon, _ = await self.patient_loss(token)
-        return epsilon
-
     async def patient_loss(self, token: JobToken) -> tuple[float, float]:
-        """Return the ε of `spent_by_patients` together with its δ."""
+        """Return the (ε, δ) that all jobs together have cost one patient of the dataset that the job token names."""
         return await asyncio.to_thread(self._ledger.patient_loss, token)
 
 
