@@ -51,8 +51,12 @@ spec:
   keepModels: 1
 """
 RULES = "channels: {CT: {modality: CT}}\nlabels: {liver: [Liver, Leber], tumour: ['Lesion*']}\n"
-LEFT_OUT = ("logs", "tensorboard", "run/tls", "run/trainers/*/cases", "*.html", "examples", "label-check", "*.pyc")
-"""Files that name this machine, private keys, caches and pictures. A run needs none of them, or writes them again."""
+LEFT_OUT = (
+    *("logs", "tensorboard", "run/tls"),  # they name this machine, or are private keys
+    *("run/trainers/*/cases", "*.pyc", "scan-encoder.safetensors"),  # caches and published weights
+    *("*.html", "examples", "label-check"),  # large pictures
+)
+"""A run needs none of these files, or writes them again."""
 
 
 class Release:

@@ -2,7 +2,7 @@
 
 The files include `dataset.json`, the tables and the scans' headers, so the answer covers label names, channels and
 spacing. Files that `dataset.json` or a header names outside the folder count too. No list of files is stored, because
-it would name patients. Times decide only for what an earlier release has recorded without a digest.
+it would name patients. Times decide only for what was recorded without a digest.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class DataFiles:
         """Return whether these are the data that had this digest. An empty digest matches nothing."""
         if not digest:
             return False
-        return digest == self.digest() or digest == self._digest_up_to_0_11()
+        return digest == self.digest() or digest == self._first_digest()
 
     def changes(self, since: float, digest: str = "") -> str:
         """Describe how the data differ from those that had the `digest` at a Unix time; "" if they do not."""
@@ -101,7 +101,7 @@ class DataFiles:
             whole.update(f"{name}\0{patients}\0{self.sites[name].digest()}\0".encode())
         return whole.hexdigest()
 
-    def _digest_up_to_0_11(self) -> str:
+    def _first_digest(self) -> str:
         """Return the digest that earlier releases stored. It also covers a pool's paths, and runs among the data."""
         contents: dict[Path, bytes] = {}
         for dataset in (self, *self.sites.values()):

@@ -21,7 +21,7 @@ from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.reasons import RefusedError
 
 _ORIGIN_FILE = ".copied-from.json"
-"""Lies in each copied site. The comparisons of 0.7 have one beside their sites instead."""
+"""Lies in each copied site. One beside the sites stands for all of them."""
 
 
 class Origin(Record):
@@ -41,7 +41,7 @@ class Snapshot(Origin):
 
     Attributes:
         copied_at: the Unix time at which reading began.
-        digest: that of all files of the source. Releases up to 0.11 left it empty above 2 GiB.
+        digest: that of all files of the source. It is empty if none was recorded.
         relative_source: the path from the site to the source, which stays valid if both are moved together.
         is_random: the patients were dealt to the sites at random, and not by a column such as their hospital.
     """

@@ -15,7 +15,6 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
 
 _FILE = f"configs/{GRID}"
-"""It has a file of its own, because earlier releases refuse an unknown field in `configs/fedward.json`."""
 
 
 def write_grid_channel(bundle: Path, plan: Plan, folders: Iterable[Path]) -> None:

@@ -1,8 +1,7 @@
 """What a local run has recorded about its sites' data, by which they are recognised in any folder.
 
 `run/data-digests/SITE` has the digest of the data on which the run's state rests. `SITE.start` has the digests at the
-start of its last attempt, also of each site of a pool. Releases up to 0.11 wrote only the first, once a run had
-completed on at most 2 GiB.
+start of its last attempt, also of each site of a pool. A stored run can lack either.
 """
 
 from __future__ import annotations

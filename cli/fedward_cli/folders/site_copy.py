@@ -176,7 +176,7 @@ def _merge_local(folder: Path) -> None:
     own = read_tensors(folder / LOCAL)
     settings = read_plan(folder).model
     is_complete = own.keys() == local_tensors(Layout.read(folder / MODEL), settings)
-    # A trainer of version 0.11 has used the shared values of the layers that FedBN adds to the patterns.
+    # If the file lacks the layers that FedBN adds to the patterns, its trainer has used their shared values.
     is_of_patterns = own.keys() == set(filter(settings.is_local, shared))
     if not (is_complete or is_of_patterns) or any(own[name].shape != shared[name].shape for name in own):
         raise InputError(f"{folder / LOCAL}: has other tensors than model.local names; report this to the researcher")

@@ -12,11 +12,10 @@ from pydantic import BaseModel
 
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_cli.errors import InputError
-from fedward_cli.folders.earlier_bundles import read_earlier_bundle
 from fedward_cli.folders.grid_channel import read_grid_channel
+from fedward_cli.folders.migrations import read_earlier_bundle, recover_size_range
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
-from fedward_cli.folders.size_range import recover_size_range
 from fedward_cli.records import Record, parse
 from fedward_imaging.training.description import DESCRIPTION, Description
 from fedward_protocol.classifier import SOLVER
@@ -37,7 +36,7 @@ class TrainedModel:
 
     Attributes:
         run: The folder of its run; None for a bundle alone.
-        has_label_names: Whether the plan has the labels of each region; a bundle of version 0.1 names only regions.
+        has_label_names: Whether the plan has the labels of each region, and not only its name.
         has_local_layers: Whether the weights include a site's values of `model.local`.
         thresholds: A classifier's decision thresholds, by class key.
         grid_channel: The channel onto whose grid the training scans were resampled; empty if none is known.
@@ -169,7 +168,7 @@ def lineage_of(weights: Path) -> tuple[Ancestor, ...]:
     for model in [run.model for run in runs_behind(weights)] or [weights]:
         earlier = earlier_model(model)
         lineage += earlier.plan.lineage if earlier else ()
-        if earlier is None or earlier.plan.ancestors:  # a plan of version 0.5 records none, but its folder has a link
+        if earlier is None or earlier.plan.ancestors:  # otherwise only the link in its folder can show them
             break
     return lineage
 

@@ -133,7 +133,6 @@ def configure_job(
         spec=_planned_fields(explicit),
         choices=recorded,
         lacks_weights=lacks_weights,
-        is_given_exactly=True,
     )
     completed = _completed(job, chosen, found)
     return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)
@@ -355,7 +354,7 @@ def is_false_start(out: Path) -> bool:
         if read_rounds(out) or read_closed(out) or folder.model.exists():
             return False
         if not (out / RESULT).exists():
-            # It was stopped before its processes started. Earlier releases wrote no digests at the start.
+            # It was stopped before its processes started.
             return digests_folder(folder).exists()
         result = read_result(out)
     except (OSError, InputError):
@@ -375,19 +374,17 @@ def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
     if stored is None:
         return None
     given = _planned_fields(job.job)
-    if "aggregation" in given and not stored.is_given_exactly:
-        given["aggregation"].setdefault("algorithm", "FedAvg")
     count = job.job.spec.rounds.count
-    if stored.given != given and count and read_closed(out):
+    if not stored.is_for(given) and count and read_closed(out):
         stored = Configuration(
+            schema_version=stored.schema_version,
             given=_with_rounds(stored.given, count),
             spec=_with_rounds(stored.spec, count),
             choices=tuple(each for each in stored.choices if each.field != "rounds.count"),
             lacks_weights=stored.lacks_weights,
-            is_given_exactly=stored.is_given_exactly,
         )
     try:
-        return _completed(job, stored, None) if stored.given == given else None
+        return _completed(job, stored, None) if stored.is_for(given) else None
     except ValidationError as error:
         raise damaged(f"{out}/{CONFIGURATION}", error) from error
 

@@ -117,7 +117,7 @@ def predict_all(
     may_overlap = len(labels.values) > 1 and not is_softmax(model.plan)
     overlapping = [label.region for label in labels.values] if may_overlap else []
     output = LabelMaps(out, cases, rtstruct=rtstruct, overlapping=overlapping)
-    further = ["probabilities"] if probabilities else []  # without them, the digest is that of earlier releases
+    further = ["probabilities"] if probabilities else []  # so that stored digests without them stay valid
     settings = settings_of(model, rules, labels.values, rtstruct, *further)
     writer = Writer(
         output.table,

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.earlier_bundles import with_label_names
 from fedward_cli.folders.label_values import read_label_values
+from fedward_cli.folders.migrations import with_label_names
 from fedward_cli.folders.trained_model import TrainedModel, data_folders_of
 from fedward_cli.records import LABELS
 from fedward_imaging.datasets.opening import find_labels
@@ -27,7 +27,7 @@ class Labels:
     """The label values of the regions in a predicted label map.
 
     Attributes:
-        data: The job's `data` section, which defines the regions. If a bundle of version 0.1 lacks their labels, these
+        data: The job's `data` section, which defines the regions. If a bundle lacks their labels, these
             can come from a dataset.
         values: Each region's label value, in painting order: a later region covers an earlier one.
         source: The origin of the values, for messages.

@@ -51,7 +51,7 @@ class RankedPage:
     def restore(self, entry: Mapping[str, Any]) -> None:
         """Count a result from what `latest` held for it, without reading its scan."""
         is_plain, confidence = entry["rank"]
-        is_negative = entry.get("is_negative", False)  # journals before version 0.12 lack it
+        is_negative = entry["is_negative"]
         if entry["card"] is not None:
             bisect.insort(self._cards, ((is_negative, is_plain, confidence), entry["card"]), key=lambda each: each[0])
             del self._cards[self._most :]

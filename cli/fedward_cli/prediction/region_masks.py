@@ -35,7 +35,7 @@ class RegionMasks:
         return [path for path in paths if path.exists()]
 
     def are_complete(self, case: str) -> bool:
-        """Return whether a scan has a mask for each region. A call of version 0.10 wrote none."""
+        """Return whether a scan has a mask for each region."""
         return {path.parent.name for path in self.files_of(case)}.issuperset(self.regions)
 
     def prepare(self, region: str) -> Path:

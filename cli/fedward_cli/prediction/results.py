@@ -17,8 +17,8 @@ class PredictedRegion:
         label_voxels: the voxels that have this value in the label map.
         confidence: from 0 to 1; it is 0 if the region is empty.
         partial: "edge" or "blank" if the region reaches the scan's edge or blank slices, so that it may be larger;
-            otherwise empty. It is "unknown" for a result of an earlier release.
-        lesions: the number of lesions, in which nearby fragments count as one; None for a result of an earlier release.
+            otherwise empty. It is "unknown" if a resumed journal lacks it.
+        lesions: the number of lesions, in which nearby fragments count as one; None if a resumed journal lacks it.
     """
 
     value: int

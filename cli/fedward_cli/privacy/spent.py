@@ -16,7 +16,7 @@ Filters = Mapping[str, Sequence[str]]
 
 _NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
 _SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
-"""Matches ε and δ in the text `Network.patient_privacy`, their only record in the results of earlier releases."""
+"""Matches ε and δ in the text `Network.patient_privacy`, for results whose sites record no loss."""
 _MECHANISMS = {
     "svt": "the sparse vector technique (svt)",
     "percentile": "partial sharing (percentile)",
@@ -95,7 +95,7 @@ def score_loss(result: Result) -> Loss | None:
     Return None if the scores had no noise, or if the job ran the researcher's own code, whose noise cannot be verified.
     """
     network = result.network or Network()
-    is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
+    is_foreign = network.runs_foreign_code or not result.is_built_in
     return _loss(network.score_loss) if network.score_loss and not is_foreign else None
 
 

@@ -1,4 +1,4 @@
-"""Derive further scores of a classifier from its stored scores, also for the runs of earlier releases."""
+"""Derive further scores of a classifier from its stored scores."""
 
 from __future__ import annotations
 
@@ -7,19 +7,16 @@ from dataclasses import asdict
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
-from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, accuracy_of, confusions
-from fedward_cli.records.scores import UNBOUNDED, Score
+from fedward_cli.records.confusion import POOLED, SENSITIVITY, Confusion, Key, accuracy_of, confusions
+from fedward_cli.records.scores import Score
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.intervals import Estimate, macro_average, weighted_share
 
 if TYPE_CHECKING:
-    from fedward_cli.records.result import Classification, Result
+    from fedward_cli.records.result import Classification
 
 WITHIN_SITES = "auc_within_sites"
 BALANCED_ACCURACY = "balanced_accuracy"
-
-_WHOLE = 1e-3
-"""The tolerance within which a count that is recovered from a rounded ROC point is taken as a whole number."""
 
 
 def with_derived(scores: Sequence[Score], classification: Classification | None) -> tuple[Score, ...]:
@@ -123,48 +120,3 @@ def _weighted_mean(aucs: Sequence[tuple[Score, int]]) -> Score:
         "binning_error": sum((auc.binning_error or 0) * pairs for auc, pairs in aucs) / total,
     }
     return aucs[0][0].model_copy(update=fields)
-
-
-def of_earlier_release(result: Result) -> tuple[Score, ...]:
-    """Return the scores of a run whose `result.json` lacks derived scores, corrected and with those scores added.
-
-    Such results, of versions 0.2 and 0.3, may have counted accuracy, sensitivity and specificity by another decision
-    rule than the final model uses. Those scores are dropped. A sensitivity or specificity that was estimated from
-    merged histogram bins is marked as having an unknown error.
-    """
-    classification = result.decision_rule
-    if classification is None:
-        return with_derived(result.scores, None)
-    estimated = set(classification.thresholds()) if len(classification.labels) > 1 else set()
-    if len(classification.labels) == 1 and classification.thresholds():
-        estimated = {""}
-    miscounted = set(classification.classes_beside_other_targets())
-    merged = _merged_classes(result)
-    scores = []
-    for score in result.scores:
-        is_decision = score.metric in (SENSITIVITY, SPECIFICITY)
-        labels = set(classification.labels) if score.statistic == "mean of classes" else {score.label}
-        if (score.metric == ACCURACY and estimated) or (is_decision and labels & miscounted):
-            continue
-        is_estimate = is_decision and any((score.split, label) in merged for label in labels & estimated)
-        scores.append(score.model_copy(update={"error_bound": UNBOUNDED}) if is_estimate else score)
-    return with_derived(scores, classification)
-
-
-def _merged_classes(result: Result) -> set[tuple[str, str]]:
-    """Return (split, label) for each class whose histograms of predicted probabilities may have had merged bins.
-
-    Without merged bins, every point of a ROC curve corresponds to a whole number of cases.
-    """
-    curves = {(curve.split, curve.label): curve.points for curve in result.roc}
-    merged: set[tuple[str, str]] = set()
-    for (split, site, label), matrix in confusions(result.scores).items():
-        if site or matrix.sides[0].has_noise:
-            continue
-        points = curves.get((split, label), ())
-        counts = [
-            each for _, found, cleared in points for each in (found * matrix.positives, cleared * matrix.negatives)
-        ]
-        if not counts or any(abs(count - round(count)) > _WHOLE for count in counts):
-            merged.add((split, label))
-    return merged

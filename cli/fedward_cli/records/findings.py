@@ -23,7 +23,7 @@ NOT_EVALUATED = "NotEvaluated"
 # The codes of the problems that only a local run can record.
 DATA_CHANGED = "DataChanged"
 TEST_MISSING = "no result arrived before the job ended"
-"""By these words a stored result, also of an earlier release, is known to lack a site's test."""
+"""By these words a stored result is known to lack a site's test."""
 RESULT_OUTDATED = "ResultOutdated"
 TEST_EMPTY = "there is no test patient, or fewer than minCases"
 """The cause in the warning about the sites whose test has no score."""

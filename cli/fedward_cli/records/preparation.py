@@ -68,13 +68,30 @@ class Choice(Record):
 class Configuration(Record):
     """`configuration.json`: the spec of an automatic job as the user gave it, and as it was completed."""
 
+    schema_version: int = 2
     given: dict[str, Any]
     spec: dict[str, Any]
     choices: tuple[Choice, ...]
     lacks_weights: bool = Field(default=False, exclude_if=lambda value: not value)
     """Whether the network is a weaker one, because the pretrained weights were not available."""
-    is_given_exactly: bool = Field(default=False, exclude_if=lambda value: not value)
-    """False for a run of 0.8 or earlier, in whose `given` the algorithm FedAvg may be only the default."""
+
+    def is_for(self, given: dict[str, Any]) -> bool:
+        """Return whether these are the fields for which the choices were made."""
+        if self.schema_version == 1 and "aggregation" in given:
+            # Such a file states the algorithm also where it was only the default.
+            given = given | {"aggregation": {"algorithm": "FedAvg"} | given["aggregation"]}
+        return given == self.given
+
+
+class _StoredConfiguration(Configuration):
+    """A file without a number has version 2 if it has `isGivenExactly`, as those of 0.9 to 0.12 do."""
+
+    schema_version: int = 1
+    is_given_exactly: bool = False
+
+    def migrated(self) -> Configuration:
+        fields = {name: getattr(self, name) for name in Configuration.model_fields}
+        return Configuration(**fields | ({"schema_version": 2} if self.is_given_exactly else {}))
 
 
 def read_warnings(out: Path) -> tuple[DataWarning, ...]:
@@ -91,4 +108,4 @@ def read_data_check(out: Path) -> Warnings:
 def read_configuration(out: Path) -> Configuration | None:
     """Read `configuration.json`; only automatic runs have one."""
     path = out / CONFIGURATION
-    return parse(Configuration, path.read_bytes(), str(path)) if path.exists() else None
+    return parse(_StoredConfiguration, path.read_bytes(), str(path)).migrated() if path.exists() else None

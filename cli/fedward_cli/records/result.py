@@ -135,7 +135,7 @@ class ModelRecord(Record):
     It differs for a linear head, which is saved without its solver's state and exact statistics.
     """
     sites: ModelSites | None = Field(None, exclude_if=lambda value: value is None)
-    """The sites that made and scored the model; None if a release before 0.11 ran the job."""
+    """The sites that made and scored the model; None if they were not recorded."""
 
 
 class Network(Record):
@@ -156,7 +156,7 @@ class Network(Record):
     It is not verified if the job runs the researcher's own code.
     """
     runs_foreign_code: bool = False
-    """Whether the job runs the researcher's own script, bundle or container image. Version 0.4 did not record this."""
+    """Whether the job runs the researcher's own script, bundle or container image."""
     quorum: Count = 0
     """The fewest sites in a round's sum; 0 if it is not known."""
     colluding_sites: Count = 0
@@ -421,7 +421,7 @@ class Result(Record):
 
     @property
     def is_brats(self) -> bool:
-        """Whether the regions are those of BraTS. Results of earlier releases show it only by their metrics."""
+        """Whether the regions are those of BraTS. Without a record of the task, only the metrics show it."""
         if self.segmentation:
             return self.segmentation.is_brats or brats.is_brats(self.regions)
         return any("dice_et_present" in site.metrics for site in self.sites)

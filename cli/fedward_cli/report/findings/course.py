@@ -55,7 +55,7 @@ def _unexchanged_findings(out: Path) -> Iterator[Finding]:
 def has_local_tensors(result: Result, out: Path) -> bool:
     """Return whether the job kept some of the model's tensors at each site instead of sharing them (`model.local`)."""
     try:
-        return bool(Folder(out).read_plan().model.local)  # the results of releases before 0.6 do not record it
+        return bool(Folder(out).read_plan().model.local)  # not every stored result records it
     except (OSError, InputError):
         return result.network is not None and result.network.has_local_tensors
 

@@ -27,7 +27,7 @@ def label_findings(result: Result) -> Iterator[Finding]:
     """Yield findings for the sites whose labels disagree with the model's predictions, or could not be judged."""
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
     for site in absent_sites(result) & verdicts.keys():
-        # The warning that the model is not fitted to the site explains these. Earlier releases stored them as faults.
+        # The warning that the model is not fitted to the site explains these. A stored result can list them as faults.
         if verdicts[site].reason == NOT_REPORTED or may_come_from_poor_fit(verdicts[site].reason):
             del verdicts[site]
     too_small = _too_small_for_a_verdict(result)

@@ -3,7 +3,7 @@
 The own Dice of two models covers different patients, because a false positive adds a Dice of 0. A comparison therefore
 scores the drawn regions, and counts false positives apart, by the rule of `fedward_protocol.scores.presence`.
 
-Runs before version 0.8, and researchers' programs, have no record of the drawn regions. A region is then known to be
+Some stored runs, and researchers' programs, have no record of the drawn regions. A region is then known to be
 absent if one run has no Dice for it.
 """
 

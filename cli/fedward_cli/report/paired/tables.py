@@ -38,7 +38,7 @@ _OVERLAP = {
     "unknown": "Overlap with a model's training data could not be ruled out.",
 }
 _AFTER_SEEDS = ("value_low", "value_high")
-"""These columns follow the seeds, so that those of version 0.7 keep their positions."""
+"""These columns follow the seeds, because programs read the earlier ones by position."""
 _OF_SECONDARY = ("metric", "value", "value_low", "value_high", "difference", "low", "high", "patients")
 
 

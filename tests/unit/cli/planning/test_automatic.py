@@ -59,7 +59,7 @@ def test_a_job_without_an_algorithm_resumes_a_run_with_fedavg_only_if_that_may_h
     assert with_stored_choices(job, out) is None
 
     stored = read_configuration(out)
-    as_in_0_8 = Configuration(given=stored.given, spec=stored.spec, choices=stored.choices)
+    as_in_0_8 = Configuration(schema_version=1, given=stored.given, spec=stored.spec, choices=stored.choices)
     write_record(out / CONFIGURATION, as_in_0_8)
 
     begun = Folder(out).read_plan()

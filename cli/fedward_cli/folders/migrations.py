@@ -1,19 +1,28 @@
-"""Read the bundles of version 0.1, which have no `fedward.json`, from their MONAI configuration."""
+"""Recover what the bundles and models of earlier releases do not record.
+
+A bundle of version 0.1 has no `fedward.json`, and a plan up to 0.10 has no `training.imageSizeRange`.
+"""
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from fedward_cli.errors import InputError
+from fedward_cli.records import read_configuration
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.training.description import Description
-from fedward_protocol.plan import Data, Model, Network, Training, metric_name
+from fedward_protocol.datasets.image_sizes import SizeRange, range_around
+from fedward_protocol.plan import Data, Model, Network, Plan, Training, metric_name
 
 _SIGNATURE = "trained with federated learning; no scan left its hospital"
 _IMPLIED = ("_target_", "spatial_dims", "in_channels", "out_channels")
+_PREPROCESSED_SIZE = re.compile(r"\((?:about )?(\d+) × (\d+) (?:pixels|voxels)\)")
+"""Versions 0.2 to 0.10 state the median size of a resampled image in this form, in their reason for the patch."""
 
 
 def read_earlier_bundle(bundle: Path) -> Description:
@@ -77,3 +86,16 @@ def with_label_names(data: Data, labels: Iterable[str]) -> Data:
         return data
     regions = {region: derived.get(region, (region,)) for region in data.regions or BRATS_REGIONS}
     return data.model_copy(update={"regions": regions})
+
+
+def recover_size_range(plan: Plan, out: Path) -> SizeRange | None:
+    """Return the usual sizes for a model that does not resize its 2D images, if its run `out` has recorded one."""
+    spacing = plan.training.spacing
+    if plan.training.image_size_range or spacing is None or len(spacing) != 2:
+        return None
+    with suppress(InputError, OSError):  # predictions then say that the size is not known
+        stored = read_configuration(out)
+        for choice in stored.choices if stored else ():
+            if choice.field == "training.patch" and (found := _PREPROCESSED_SIZE.search(choice.reason)):
+                return range_around([int(pixels) * step for pixels, step in zip(found.groups(), spacing, strict=True)])
+    return None
