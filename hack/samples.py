@@ -1,4 +1,4 @@
-"""Let a release write its samples of the stored formats: `python -m hack.samples 0.12.0 [run comparison import]`.
+"""Let a release write its samples of the stored formats: `python -m hack.samples 0.13.0 [run comparison import]`.
 
 The release must be in `hack.releases`. Only its `fedward` command is used, so these recipes outlast refactorings.
 """
@@ -47,7 +47,7 @@ kind: SitePolicy
 metadata: {{name: north}}
 spec:
   datasets: [{{name: data, volume: {{hostPath: {{path: north}}}}}}]
-  privacy: {{evaluation: {{subgroups: [sex]}}}}
+  privacy: {{exactResults: true, minCases: 0, evaluation: {{subgroups: [sex]}}}}
   keepModels: 1
 """
 RULES = "channels: {CT: {modality: CT}}\nlabels: {liver: [Liver, Leber], tumour: ['Lesion*']}\n"

@@ -17,7 +17,7 @@ import typer.main
 
 from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 
-pytest_plugins = ["tests.brief", "tests.kept", "tests.properties", "tests.timing", "tests.stages"]
+pytest_plugins = ["tests.brief", "tests.properties", "tests.timing", "tests.stages"]
 # A failed assertion in a factory then shows its values, as one in a test does.
 pytest.register_assert_rewrite("tests.cluster", "tests.e2e", "tests.process", "tests.stored", "tests.unit")
 

@@ -1,29 +1,20 @@
-"""Define a job whose model stores a scan profile, and read that profile."""
+"""Write the pictures of the stored models that have a scan profile, and read that profile."""
 
 import numpy as np
+from tests.unit.cli.prediction.new_scans import save
+from tests.unit.cli.trained_models import declare
+from tests.unit.imaging.classification.factories import draw
 
 from fedward_protocol.tensors import read_tensors
 
-JOB = """
-apiVersion: fedward.io/v1alpha1
-kind: FederatedJob
-metadata: {name: lesions}
-spec:
-  sites: {names: [north]}
-  model: {network: {name: UNet, args: {channels: [8, 8], strides: [2], num_res_units: 1}}}
-  data: {dataset: data, modalities: [image], regions: {lesion: [lesion]}}
-  training: {patch: [64, 48], localSteps: 15, optimizer: {lr: 0.02}, predictionChecks: true}
-  evaluation: {every: 2}
-  rounds: {count: 2}
----
-apiVersion: fedward.io/v1alpha1
-kind: SitePolicy
-metadata: {name: north}
-spec:
-  datasets: [{name: data, volume: {hostPath: {path: data}}}]
-  privacy: {exactResults: true, minCases: 0}
-  keepModels: 1
-"""
+
+def write_lesions(root, cases):
+    for number in range(cases):
+        picture = draw(number, "benign", "round")
+        save(root / f"imagesTr/case{number:02}_0000.png", picture)
+        save(root / f"labelsTr/case{number:02}.png", picture > 120)
+    declare(root, ["image"], {"lesion": 1})
+    (root / "split.json").unlink()
 
 
 def profile_values(weights):

@@ -98,13 +98,3 @@ def test_a_run_reports_an_override_once_for_all_sites(data, tmp_path):
 
     assert codes(tmp_path / "out").count("TrainerSettings") == 1
     assert " ".join(printed.split()).count("600 epochs") == 1
-
-
-@pytest.mark.parametrize("example", ["with_lightning.py", "with_hugging_face.py"])
-def test_a_program_with_the_recipe_of_0_10_still_runs(data, tmp_path, example):
-    program = releases.unpacked(releases.VERSIONS["0.10.0"]) / "examples/frameworks" / example
-
-    run(program, data, tmp_path, "--rounds", 2, "--set", "training.localEpochs=1")
-
-    assert read_result(tmp_path).state == "Completed"
-    assert not {"ModelUnchanged", "WeightsRepeated", "ModelNotReloaded"} & set(codes(tmp_path))

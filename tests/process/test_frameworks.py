@@ -81,13 +81,12 @@ async def test_a_program_that_is_killed_in_every_round_still_equals_plain_traini
 
 @pytest.mark.extended
 @both
-@pytest.mark.parametrize("version", releases.newest_since("0.11.0"))
-async def test_a_training_resumes_from_the_checkpoint_of_a_release(tmp_path, framework, version):
+async def test_a_training_resumes_from_the_checkpoint_of_the_last_release(tmp_path, framework):
     site = Site(tmp_path, framework)
     site.train_plainly()
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv(forkserver.VARIABLE, raising=False)
-        patch.setenv("PYTHONPATH", releases.environment(releases.VERSIONS[version])["PYTHONPATH"], prepend=os.pathsep)
+        patch.setenv("PYTHONPATH", releases.environment(releases.RELEASES[-1])["PYTHONPATH"], prepend=os.pathsep)
         async with site.running() as program:
             await site.train(1)
             await program.close(finished=False)

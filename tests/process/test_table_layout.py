@@ -4,26 +4,11 @@ import csv
 import json
 
 import pytest
-from tests import releases
+from hack.samples import JOB
 from tests.process.in_process import fedward
-from tests.unit.cli.scans import write_site
+from tests.stored import frozen
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
-
-SETTINGS = (
-    "model.network={name: UNet, args: {channels: [4, 8], strides: [2]}}",
-    "training={patch: [16, 16, 16], localSteps: 1}",
-    "data.testFraction=0.5",
-    "evaluation={subgroups: {sex: [female, male]}}",
-)
-
-
-def write_job(folder):
-    names = [f"patient{number}" for number in range(8)]
-    site = write_site(folder, names)
-    rows = [f"{name},{('female', 'male')[number % 2]}" for number, name in enumerate(names)]
-    (folder / "participants.csv").write_text("\n".join(["case,sex", *rows]))
-    return ("run", site, "--rounds=1", *(f"--set={each}" for each in SETTINGS))
 
 
 def read_table(path):
@@ -36,14 +21,14 @@ def keys(scores):
 
 
 @pytest.mark.usefixtures("segmentation_server")
-def test_new_rows_and_columns_come_last(kept, tmp_path):
-    *_, version = releases.VERSIONS
-    command = write_job(kept.path / "north")
-    released = kept.path / "out"
-    today = tmp_path / "out"
-    kept.once(releases.run_command, version, *command, "--out", released)
+def test_new_rows_and_columns_come_last(tmp_path):
+    version = [name for name in frozen.samples("run") if not name.endswith("-stopped")][-1]
+    released = frozen.restore("run", version, tmp_path) / "out"
+    today = tmp_path / "today"
+    job = tmp_path / "job.yaml"
+    job.write_text(JOB)
 
-    fedward(*command, "--out", today)
+    fedward("run", job, "--out", today)
 
     tables = [path.relative_to(released) for path in released.rglob("*.csv")]
     assert {"scores.csv", "subgroups.csv", "cases.csv"} <= {table.name for table in tables}

@@ -18,7 +18,7 @@ from types import SimpleNamespace
 import pytest
 from hack.dicom_files import item, save, write_seg
 from pydicom import uid
-from tests.unit.cli.importing.earlier_releases import import_with
+from tests.stored import frozen
 from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, write_study
 
 from fedward_cli.data.pacs_files import read_studies
@@ -309,11 +309,12 @@ def test_a_password_travels_over_plain_http_only_if_that_is_allowed(import_over_
 def test_only_a_data_set_of_an_earlier_release_is_continued_with_a_password_over_plain_http(
     import_over_http, run, source, out, tmp_path, version
 ):
-    write_study(source, 1, {"Leber": LIVER, "Lesion 1": INSIDE})
-    (tmp_path / "rules.yaml").write_text(RULES)
-    state, rules = f"--state={tmp_path / 'kept'}", f"--rules={tmp_path / 'rules.yaml'}"
     if version:
-        import_with(version, source, out, tmp_path / "kept", rules)
+        frozen.restore("import", version, tmp_path)
+    else:
+        write_study(source, 1, {"Leber": LIVER, "Lesion 1": INSIDE})
+    (tmp_path / "rules.yaml").write_text(RULES)
+    state, rules = f"--state={tmp_path / 'old-state'}", f"--rules={tmp_path / 'rules.yaml'}"
     run(state, rules, "--workers=1")  # an import of this release does not make it a new dataset
 
     for options, is_redirected in (([], False), ([], True), (["--dry-run"], False)):

@@ -1,31 +1,24 @@
-"""A dataset and a state that an earlier release wrote."""
+"""A dataset and a state that an earlier release wrote, from the samples in `tests/stored`."""
 
 import numpy as np
 import pytest
-from hack.dicom_files import decimals, save, write_rtstruct
-from pydicom import uid
+from hack.dicom_files import save, write_rtstruct
+from pydicom import dcmread
 from pydicom.encaps import encapsulate
-from tests import releases
-from tests.unit.cli.importing.earlier_releases import import_with
-from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, draw, scans, write_study
+from tests.stored import frozen
+from tests.unit.cli.importing.exports import INSIDE, LIVER, assert_labels, contents, draw, scans, write_study
 
 from fedward_imaging.datasets.discovery.layouts import find_cases
 
 
-def trace_through_centres(path, series):
-    """Draw LIVER as rt-utils does."""
-    drawing = write_rtstruct(path, series, {"Liver": LIVER})
-    for contour, image in zip(drawing.ROIContourSequence[0].ContourSequence, series[1:4], strict=True):
-        corners = np.array([(1, 2, 0), (6, 2, 0), (6, 6, 0), (1, 6, 0)]) * (-1.5, -2, 0) + image.ImagePositionPatient
-        contour.update({"ContourData": decimals(corners), "NumberOfContourPoints": 4})
-    save(drawing)
+def slices_in(folder):
+    images = [dcmread(path) for path in folder.iterdir() if path.name != "drawing"]
+    return sorted(images, key=lambda image: image.InstanceNumber)
 
 
-@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
+@pytest.mark.parametrize("version", frozen.samples("import"))
 def test_an_import_is_continued_with_its_stored_rules_and_pseudonyms(run, source, out, tmp_path, version):
-    write_study(source, 1, {"Leber": LIVER, "Lesion 1": INSIDE})
-    (tmp_path / "rules.yaml").write_text(RULES)
-    import_with(version, source, out, tmp_path / "old-state", "--rules", tmp_path / "rules.yaml")
+    frozen.restore("import", version, tmp_path)
     (first,) = find_cases(out).cases
     write_study(source, 2, {"Leber": LIVER, "Lesion 2": INSIDE}, PatientID="id-1")
 
@@ -38,8 +31,8 @@ def test_an_import_is_continued_with_its_stored_rules_and_pseudonyms(run, source
 
 
 def test_a_mask_that_was_corrected_before_the_upgrade_stays(run, source, out, tmp_path):
-    studies = {number: write_study(source, number, {"Liver": LIVER}) for number in (1, 2)}
-    import_with("0.4.0", source, out, tmp_path / "old-state")
+    frozen.restore("changed-import", "0.4.0", tmp_path)
+    studies = {number: slices_in(source / str(number)) for number in (1, 2)}
     corrected = min(out.glob("labelsTr/*"))
     draw(corrected, ~LIVER)
     before = corrected.read_bytes()
@@ -51,12 +44,9 @@ def test_a_mask_that_was_corrected_before_the_upgrade_stays(run, source, out, tm
 
 
 def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(run, source, out, tmp_path):
-    write_study(source, 1, {"Liver": LIVER})
-    trace_through_centres(source / "2/drawing", write_study(source, 2))
-    write_study(source, 3, StudyInstanceUID=lambda index: f"1.2.{index}")
-    write_study(source, 4, SeriesInstanceUID=lambda index: f"1.3.{index}")
+    # Study 2 is drawn through the pixels' centres, as by rt-utils. In 3 and 4, each slice has its own study or series.
+    frozen.restore("changed-import", "0.2.0-misread", tmp_path)
     state = ("--state", tmp_path / "old-state")
-    import_with("0.2.0", source, out, tmp_path / "old-state")
     assert np.count_nonzero(scans(out)[2].labels) < LIVER.sum()
     names = {case.name for case in find_cases(out).cases}
 
@@ -75,13 +65,10 @@ def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(ru
 
 
 def test_a_case_of_0_2_keeps_its_pseudonym_and_outlives_a_series_that_fails(run, source, out, tmp_path):
-    in_utf8 = {"SpecificCharacterSet": "ISO_IR 100", "PatientName": "Zäh^Jörg".encode().decode("latin-1")}
-    write_study(source, 1, {"Liver": LIVER}, PatientID="", **in_utf8)
-    undecodable = write_study(source, 2, {"Liver": LIVER})[0]
-    undecodable.compress(uid.RLELossless, generate_instance_uid=False)
-    save(undecodable)
-    extended = write_study(source, 3, {"Liver": LIVER})[-1]
-    import_with("0.2.0", source, out, tmp_path / "old-state")
+    # The patient of study 1 has no ID, and a name in UTF-8 that is declared as Latin-1. Study 2 is compressed.
+    frozen.restore("changed-import", "0.2.0-unusual", tmp_path)
+    undecodable = slices_in(source / "2")[0]
+    extended = slices_in(source / "3")[-1]
     before = contents(out)
 
     undecodable.PixelData = encapsulate([bytes(80)])

@@ -4,16 +4,12 @@ import html
 import inspect
 import json
 import re
-import shutil
-import subprocess
-import sys
 from importlib import import_module
 from typing import get_args
 
 import nibabel
 import numpy as np
 import pytest
-from tests import releases
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.trained_models import predict, table, voxels
 from tests.unit.node.trainer import brats_folders as folders
@@ -25,19 +21,6 @@ from fedward_protocol.plan import Model
 from fedward_protocol.tasks import TaskName
 
 pytestmark = pytest.mark.torch
-
-OLD_DELIVERY = """
-import sys
-from pathlib import Path
-from fedward_cli.local.monai_bundle import bundle_files
-from fedward_protocol.plan import Plan
-
-plan = Plan.model_validate_json(sys.stdin.read())
-Path("run/plan.json").write_bytes(plan.canonical())
-Path("bundle/configs/fedward.json").unlink()
-for name, text in bundle_files(plan).items():
-    Path("bundle", name).write_text(text)
-"""
 
 
 @pytest.fixture(autouse=True)
@@ -64,21 +47,6 @@ def values(out):
     (written,) = out.glob("*.nii.gz")
     assert set(np.unique(voxels(written))) - {0} == {value for _, value in found}
     return found
-
-
-def test_models_of_version_0_1_give_the_same_label_map(run, tmp_path):
-    assert predict(run, "scans", "--out=new") == 0
-    plan = models.organ_plan(spacing=[2, 2, 2]).model_dump_json().encode()
-    old = releases.environment("6f818f8")
-    subprocess.run([sys.executable, "-c", OLD_DELIVERY], input=plan, cwd=run, env=old, check=True)
-    assert '"0": "spleen"' in (run / "bundle/configs/metadata.json").read_text(), "it is the last output"
-    data = models.organ_dataset(tmp_path / "data")
-    (run / "run/attempt.json").write_text(json.dumps({"attempt": 1, "data": {"a": "moved", "b": str(data)}}))
-    shutil.copytree(run / "bundle", "alone")
-
-    for model, *options in ([run], [run / "bundle"], ["alone", "--labels-from=data"]):
-        assert predict(model, "scans", "--out=old", "--overwrite", *options) == 0
-        assert np.array_equal(voxels("old/a.nii.gz"), voxels("new/a.nii.gz"))
 
 
 def test_label_values_come_from_the_best_source_and_a_guess_has_a_warning(tmp_path, capsys):

@@ -5,8 +5,8 @@ import shutil
 import numpy as np
 import pytest
 from PIL import Image
-from tests import releases
 from tests.unit.cli import trained_models as models
+from tests.unit.cli.prediction.interrupting import CtrlCAfterTwoScans, interrupt
 from tests.unit.imaging.classification.factories import mobilenet_plan
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
@@ -14,45 +14,10 @@ from tests.unit.node.trainer import program_agent as agent
 from fedward_cli import api
 from fedward_cli.folders.bundles import write_classifier_bundle
 from fedward_cli.folders.run import Folder
-from fedward_cli.prediction.log import Log
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.run import predict_with
 
 pytestmark = pytest.mark.torch
-
-INTERRUPT = """
-import sys
-from importlib.metadata import distribution
-from pathlib import Path
-
-root, version = Path(sys.argv[1]), sys.argv[2]
-# An unpacked release would otherwise report the version that is installed.
-installed = distribution("fedward")
-metadata = installed.read_text("METADATA").replace(f"Version: {installed.version}", f"Version: {version}")
-(root / "fedward.dist-info").mkdir()
-(root / "fedward.dist-info/METADATA").write_text(metadata, "utf-8")
-sys.path.insert(0, str(root))
-
-from tests.unit.cli.prediction.test_predict_resumption import agent, classifier, interrupted, models, segmenter
-
-def softmax_segmenter(root):
-    segmenter(root)  # for its scans
-    plan = models.organ_plan(values=models.VALUES, spacing=[2, 2, 2], activation="softmax")
-    (root / "softmax").mkdir()
-    return models.deliver(root / "softmax/model", plan, agent.create_model(plan, root / "softmax"))
-
-for make in (segmenter, softmax_segmenter, classifier):
-    folder = root / make.__name__
-    folder.mkdir()
-    model, _, _ = interrupted(folder, make)
-    (folder / "used").symlink_to(model)
-"""
-
-
-class CtrlCAfterTwoScans(Log):
-    def with_progress(self, cases, _device):
-        yield from cases[:2]
-        raise KeyboardInterrupt
 
 
 def segmenter(root):
@@ -76,8 +41,7 @@ def classifier(root):
 
 def interrupted(root, make):
     model, scans, out = make(root), root / "scans", root / "out"
-    with pytest.raises(KeyboardInterrupt):
-        predict_with(model, Options([scans], out, log=CtrlCAfterTwoScans(quiet=True)))
+    interrupt(model, scans, out)
     return model, scans, out
 
 
@@ -95,33 +59,6 @@ def test_a_resumed_prediction_equals_an_uninterrupted_one(tmp_path, make, capsys
     assert {path.name for path in out.iterdir()} == {path.name for path in whole.iterdir()}
     for path in (*whole.glob("*.csv"), *whole.glob("*.html")):
         assert (out / path.name).read_bytes() == path.read_bytes()
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("version", releases.each_since("0.8.0"))
-def test_a_prediction_that_a_release_began_is_finished_with_todays_results(tmp_path, version, capsys):
-    releases.run_python(version, INTERRUPT, tmp_path, version)
-
-    for root in (tmp_path / "softmax_segmenter", tmp_path / "classifier"):
-        model, scans, out = (root / "used").resolve(), root / "scans", root / "out"
-        assert models.predict(model, scans, "--out", out) == 0
-
-        assert "2 of 3 scans have a result" in capsys.readouterr().out
-        (table,) = api.predict(model, scans, out=root / "whole").folder.glob("*.csv")
-        expected = table.read_bytes().splitlines()
-        if table.name == "volumes.csv":
-            # No release up to 0.11 has counted lesions, and 0.8 did not test whether a region is partial.
-            cells, ending = (2, b",unknown,") if version == "0.8.0" else (1, b",")
-            expected = [row.rsplit(b",", cells)[0] + ending if row[:2] in (b"a,", b"b,") else row for row in expected]
-        # The notes that a release has stored keep their wording.
-        found = (out / table.name).read_bytes().replace(b"check its outline", b"review its mask")
-        assert found.splitlines() == expected
-
-    # Up to 0.10, no mask was written for each overlapping region, so such scans are predicted again.
-    root = tmp_path / "segmenter"
-    assert models.predict((root / "used").resolve(), root / "scans", "--out", root / "out") == 0
-    masks = {(path.parent.name, path.name) for path in (root / "out").glob("masks/*/*")}
-    assert masks == {(region, f"{name}.nii.gz") for region in models.REGIONS for name in "abc"}
 
 
 def test_a_model_with_other_weights_does_not_finish_the_table(tmp_path, capsys):

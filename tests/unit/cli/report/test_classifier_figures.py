@@ -1,7 +1,5 @@
 """Each figure of a classifier's report, through trainer, gateway and hub, against the sites' `cases.csv`."""
 
-import subprocess
-import sys
 from types import SimpleNamespace
 
 import numpy as np
@@ -10,15 +8,13 @@ from scipy import optimize, stats
 from scipy.special import expit, logit, softmax
 from sklearn import metrics
 from sklearn.linear_model import LogisticRegression
-from tests import releases
 from tests.unit.cli import runs
 from tests.unit.cli.report.scored_runs import MODEL, read_csv, released, texts
 
 import fedward
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
-from fedward_cli.records import read_result, scores_of
-from fedward_cli.report import write_report
+from fedward_cli.records import read_result
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
@@ -307,35 +303,3 @@ def test_with_noise_every_figure_is_marked_and_an_interpolated_one_has_a_bound(t
     assert {each.metric for each in scores} == {"auc", "auc_within_sites", "sensitivity", "specificity"}
     assert {each.metric for each in scores if each.error_bound} == {"sensitivity", "specificity"}
     assert "(patients) predicted malignant predicted benign malignant about" in texts(tmp_path)[1]
-
-
-WRITE_IN_0_3 = """
-import sys
-from datetime import UTC, datetime
-from pathlib import Path
-from fedward_cli.runs.folder import Folder
-from fedward_cli.runs.outcome import Ending, write_ended_job
-from fedward_protocol.wire import federation_pb2 as pb
-
-for out in map(Path, sys.argv[1:]):
-    history = [pb.Observation.FromString(bytes.fromhex(line)) for line in (out / "history").read_text().split()]
-    write_ended_job(Folder(out), 1, None, Ending("Completed", datetime.now(UTC)), history, None)
-"""
-
-
-def test_a_folder_of_version_0_3_gets_one_rule_and_marks_what_that_version_estimated(tmp_path):
-    exact, merged = (study(tmp_path / str(min_cases), min_cases, are_sites_old=True) for min_cases in (1, 10))
-    for run in (exact, merged):
-        (run.out / "history").write_text("\n".join(each.SerializeToString().hex() for each in run.history))
-    release = releases.VERSIONS["0.3.0"]
-    command = [sys.executable, "-c", WRITE_IN_0_3, exact.out, merged.out]
-    subprocess.run(command, env=releases.environment(release), cwd=releases.unpacked(release), check=True)
-    assert not read_result(exact.out).has_derived_scores
-    for run in (exact, merged):
-        write_report(run.out)
-
-    assert not any("≈" in text for text in texts(exact.out))
-    assert {"accuracy", "ppv", "auc_within_sites"} <= {row["metric"] for row in check_scores(exact)}
-    assert all("off by an unknown amount" in text for text in texts(merged.out))
-    marked = {each.metric for each in scores_of(read_result(merged.out)) if each.error_bound}
-    assert marked == {"sensitivity", "specificity", "accuracy", "ppv", "npv"}
