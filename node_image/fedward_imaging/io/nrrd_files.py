@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from fedward_imaging.io.grids import SAME_SIZE, Affine, Grid, VoxelSizeError, affine_of
 from fedward_imaging.io.image_file import ImageFile, Segment, check_size, millimetres, unreadable, with_four_axes
 
-_MAX_HEADER_BYTES = 16 << 20
+MAX_HEADER_BYTES = 16 << 20
 _WIDEST_VALUE = 8
 """The size in bytes of NRRD's widest voxel type."""
 _SIGNS = {
@@ -71,9 +71,9 @@ def read_segments(path: Path) -> tuple[Segment, ...]:
 
 def _read_header(stream: BinaryIO) -> dict[str, Any]:
     lines = []
-    while line := stream.readline(_MAX_HEADER_BYTES).strip():
-        if stream.tell() >= _MAX_HEADER_BYTES:
-            raise unreadable(f"an NRRD header is longer than {_MAX_HEADER_BYTES >> 20} MiB", "export the file again")
+    while line := stream.readline(MAX_HEADER_BYTES).strip():
+        if stream.tell() >= MAX_HEADER_BYTES:
+            raise unreadable(f"an NRRD header is longer than {MAX_HEADER_BYTES >> 20} MiB", "export the file again")
         # Given bytes, pynrrd drops all but ASCII from the names of segments.
         try:
             lines.append(line.decode())
@@ -92,7 +92,7 @@ def _read_values(header: dict[str, Any], stream: BinaryIO, path: Path) -> NDArra
     fields = {key.replace(" ", ""): value for key, value in header.items()}
     packed = (path.parent / fields.pop("datafile")).read_bytes() if "datafile" in fields else stream.read()
     packed = packed.split(b"\n", fields.pop("lineskip", 0))[-1]
-    most = _WIDEST_VALUE * math.prod(map(int, header["sizes"])) + (_MAX_HEADER_BYTES if fields.get("byteskip") else 1)
+    most = _WIDEST_VALUE * math.prod(map(int, header["sizes"])) + (MAX_HEADER_BYTES if fields.get("byteskip") else 1)
     is_gzip = header["encoding"].startswith("gz")
     unpacker = zlib.decompressobj(zlib.MAX_WBITS | 16) if is_gzip else bz2.BZ2Decompressor()
     unpacked = io.BytesIO(unpacker.decompress(packed, most))

@@ -15,7 +15,7 @@ from fedward_imaging.io.grids import Grid, VoxelSizeError, is_invertible
 from fedward_imaging.io.image_file import ImageFile, check_size, unreadable
 from fedward_imaging.io.itk import read_itk, read_itk_grid
 from fedward_imaging.io.nifti import is_minc1, read_minc1, read_minc1_grid, read_nifti, read_nifti_grid
-from fedward_imaging.io.nrrd_files import read_nrrd, read_nrrd_grid
+from fedward_imaging.io.nrrd_files import MAX_HEADER_BYTES, read_nrrd, read_nrrd_grid
 from fedward_imaging.io.palettes import PaletteError
 from fedward_imaging.io.pictures import picture_has_colours, read_picture, read_picture_grid
 from fedward_imaging.io.tiff import is_tiff, read_tiff, read_tiff_grid, spacing_file, tiff_has_colours
@@ -121,6 +121,7 @@ def companions(path: Path) -> list[Path]:
         stem = formats.without_ending(path.name)
         found = [path.with_name(stem + other) for other in (".img", ".img.gz", ".mat")]
     elif ending.endswith((".mhd", ".nhdr")):
-        names = re.findall(r"(?m)^(?:ElementDataFile *=|data ?file:)(.+)$", path.read_text(errors="replace"))
+        with path.open(errors="replace") as header:
+            names = re.findall(r"(?m)^(?:ElementDataFile *=|data ?file:)(.+)$", header.read(MAX_HEADER_BYTES))
         found = [path.parent / name.strip() for name in names]
     return [each for each in found if each is not None and each.is_file()]

@@ -22,7 +22,6 @@ _TOLERANCE = 1e-3
 """How far a label may be from a whole number. Scaled and resampled label maps have values such as 1.00000002."""
 _CT_INTERCEPT = -1000
 _CHUNK_VOXELS = 1 << 20
-_MAX_PIXELS = 1 << 26
 _MAX_EXACT_VALUES = 4
 """An image with at most this many distinct values was saved without loss, so each value may be a label."""
 
@@ -98,9 +97,12 @@ def distinct_values(values: NDArray[Any]) -> frozenset[int]:
 
 def is_almost_black_and_white(values: NDArray[Any]) -> bool:
     """Return whether an 8-bit image is a mask of 0 and 255 that was compressed or resized."""
-    if values.dtype != np.uint8 or values.size > _MAX_PIXELS:
+    if values.dtype != np.uint8:
         return False
-    counts = np.bincount(values.ravel(order="K"), minlength=256)
+    flat = values.ravel(order="K")
+    counts = np.zeros(256, np.int64)
+    for start in range(0, flat.size, _CHUNK_VOXELS):  # bincount widens its input to 64 bits
+        counts += np.bincount(flat[start : start + _CHUNK_VOXELS], minlength=256)
     dark, bright = counts[:64], counts[64:]
     is_blurred = np.count_nonzero(counts) > _MAX_EXACT_VALUES and bright[:-1].any()
     return bool(is_blurred and dark[:24].sum() >= 0.85 * dark.sum() and bright[-48:].sum() >= 0.7 * bright.sum())
