@@ -6,10 +6,13 @@ subprocess.run([*releases.FEDWARD, "run", ...], env=releases.environment("6f818f
 
 import io
 import os
+import re
 import subprocess
 import sys
 import tarfile
 import tempfile
+import tomllib
+from importlib import metadata
 from pathlib import Path
 
 VERSIONS = {
@@ -66,6 +69,24 @@ def unpacked(release: str) -> Path:
 
 
 def environment(release: str) -> dict[str, str]:
-    """Return the environment in which this Python imports a release's packages instead of the checkout's."""
-    roots = {module.parents[1] for module in unpacked(release).glob("*/fedward*/__init__.py")}
-    return os.environ | {"PYTHONPATH": os.pathsep.join(sorted(map(str, roots)))}
+    """Return the environment in which this Python imports a release's packages instead of the checkout's.
+
+    They report their own version.
+    """
+    tree = unpacked(release)
+    roots = {module.parents[1] for module in tree.glob("*/fedward*/__init__.py")}
+    version = tomllib.loads((tree / "pyproject.toml").read_text("utf-8"))["project"]["version"]
+    return os.environ | {"PYTHONPATH": os.pathsep.join(map(str, (*sorted(roots), metadata_folder(version))))}
+
+
+def metadata_folder(version: str) -> Path:
+    """Return a folder with the installed package's metadata, but another version, to come first on the path."""
+    folder = cache_folder() / f"metadata-{version}"
+    installed = metadata.distribution("fedward").read_text("METADATA") or ""
+    text = re.sub(r"(?m)^Version: .*", f"Version: {version}", installed, count=1)
+    target = folder / f"fedward-{version}.dist-info"
+    target.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=cache_folder()) as scratch:  # a parallel test may be reading the file
+        Path(scratch, "METADATA").write_text(text, "utf-8")
+        Path(scratch, "METADATA").replace(target / "METADATA")
+    return folder

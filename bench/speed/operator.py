@@ -1,6 +1,6 @@
 """Measure the operator on real API servers: `python -m bench operator [all|burst|start|shared [RELEASE]]`.
 
-It takes `make kube`. With a release such as 0.2.0, `burst` and `start` measure its operators first.
+It takes `make kube`. With the version of the last release, `burst` and `start` measure its operators first.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _WITHOUT_GPUS = {name: POLICY[name] for name in ("datasets", "approval", "privac
 
 
 def rows(part: str = "all", release: str | None = None) -> Iterator[Row]:
-    if part not in ("all", "burst", "start", "shared") or release not in (None, *releases.VERSIONS):
+    if part not in ("all", "burst", "start", "shared") or release not in (None, list(releases.VERSIONS)[-1]):
         raise SystemExit(__doc__)
     if binaries() is None:
         raise SystemExit(MISSING)

@@ -9,9 +9,7 @@ from hack.federation.commands import run_kubectl
 from hack.federation.helm import CHARTS, VALUES, HelmError, run, tool
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
-from hack.kube.install_hook import offers_policies
 from hack.kube.waiting import wait_until
-from tests import releases
 
 from fedward_cli.cluster.doctor import examine
 from fedward_cli.cluster.kubectl import error_of
@@ -132,31 +130,6 @@ def test_an_upgrade_completes_an_installation_whose_kind_was_offered_too_late(si
     wait_until("the kind is offered", lambda: "SitePolicy" in site.kubectl(["get", "--raw=/apis/fedward.io/v1alpha1"]))
     site.apply(STRICT)
     assert site.terms() == (20, 8, [])
-    assert not site.differences()
-
-
-@pytest.mark.parametrize("then", ["helm3", "helm"])
-@pytest.mark.parametrize("site", ["helm3"], indirect=True)
-@pytest.mark.thorough
-def test_a_change_that_version_0_3_lost_is_reported_and_an_upgrade_applies_it(site, then):
-    released = releases.unpacked(releases.VERSIONS["0.3.0"]) / "charts/fedward-site"
-    newer = ("allowedPriorityClasses", "retentionDays")
-    lenient, strict = ({key: value for key, value in terms.items() if key not in newer} for terms in (LENIENT, STRICT))
-    # That chart's hook does not wait for the policy's kind, so the test takes Helm's last step.
-    site.apply(lenient, "--no-hooks", chart=released)
-    wait_until("the kind is offered", lambda: offers_policies(site.plane))
-    hooks = json.loads(site.run("status", "--output=json"))["hooks"]
-    (policy,) = (each["manifest"] for each in hooks if each["kind"] == "SitePolicy")
-    site.kubectl(["create", "--field-manager=helm", "-f", "-"], policy)
-    site.apply(strict, chart=released)
-    assert site.terms() == (5, None, ["*"])
-    (difference,) = site.differences()
-    assert "privacy.minCases is 5 instead of 20" in difference
-
-    site.helm = then
-    output = site.run("upgrade", CHARTS["site"], "--reset-then-reuse-values")
-    assert site.terms() == (20, 8, [])
-    assert "policy.privacy.minCases" in output
     assert not site.differences()
 
 

@@ -53,10 +53,10 @@ def test_a_stalled_job_yields_its_slot_and_takes_it_back_when_it_can_advance(fed
 
 @pytest.fixture
 def with_old_hospital(federation: Federation, tmp_path):
-    """The federation, with a hospital's cluster that has the definitions of 0.2."""
+    """The federation, with a hospital's cluster that has the definitions of the last release."""
     before = federation.hospital
     with simulated_cluster(tmp_path / "old", "old") as federation.hospital:
-        install_crds(federation.hospital, releases.unpacked(releases.VERSIONS["0.2.0"]) / "charts/common/files/crds")
+        install_crds(federation.hospital, releases.unpacked(releases.RELEASES[-1]) / "charts/common/files/crds")
         yield federation
     federation.hospital = before
 
@@ -65,9 +65,13 @@ def test_a_site_of_the_previous_release_approves_queues_suspends_and_completes_j
     federation = with_old_hospital
     north = federation.invite("north", {**ONE_SLOT, "approval": "manual", "gpus": {**POLICY["gpus"], "count": 2}})
     federation.start_hub()
-    federation.variables = releases.environment(releases.VERSIONS["0.2.0"])
+    federation.variables = releases.environment(releases.RELEASES[-1])
     federation.start_site(north)
     federation.wait_for_connection(north)
+    assert (
+        federation.hub.request("GET", f"{GROUP}/federatedsites/{north}")["status"]["version"]
+        == list(releases.VERSIONS)[-1]
+    )
     for name in ("first", "second"):
         federation.submit(name, [north], resources={"gpu": {"upTo": 4}}, waitForRepair=True)
     federation.wait_for("first", "Running", "True", "WaitingForAdmission")
@@ -76,7 +80,6 @@ def test_a_site_of_the_previous_release_approves_queues_suspends_and_completes_j
     federation.wait_for_site("first", state="Training")
     (trainer,) = the_pod(federation.hospital, north, "trainer")["spec"]["containers"]
     assert trainer["resources"]["limits"]["nvidia.com/gpu"] == "2"
-    assert "FEDWARD_FRESH_PODS" not in str(trainer), "the operator is that of the release"
     federation.approve("second", north)
     federation.wait_for_site("second", reason="WaitingForTurn")
     federation.wait_for("second", "Running", "True", "WaitingForTurn")

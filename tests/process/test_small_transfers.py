@@ -1,4 +1,4 @@
-"""Only what changes travels, also beside sites and hubs of an earlier release."""
+"""Only what changes travels, also beside sites and hubs of the last release."""
 
 import subprocess
 from contextlib import ExitStack
@@ -33,12 +33,8 @@ ALONE = ("sites.names=[north]", "rounds.minSites=1")
 HEAD_NBYTES = 4 * HEAD
 
 
-def of_version(version, *processes):
-    return dict.fromkeys(processes, version)
-
-
 def run_mixed(folder, old, *settings):
-    """Run a job with the version that `old` gives some processes; return its last model and the updates of round 2."""
+    """Run a job whose processes in `old` are of the last release; return its last model and the updates of round 2."""
     job = documents(folder, (*SETTINGS, *settings), PROGRAM)
     out = Folder(folder / "out")
     out.make()
@@ -50,8 +46,7 @@ def run_mixed(folder, old, *settings):
             command = command_of(plain if name in old else forking)
             argv, variables = command.argv, dict(command.environment)
             if name in old:
-                argv = [each for each in argv if each != "--local"]  # gateways have it since 0.6
-                variables["PYTHONPATH"] = releases.environment(releases.VERSIONS[old[name]])["PYTHONPATH"]
+                variables["PYTHONPATH"] = releases.environment(releases.RELEASES[-1])["PYTHONPATH"]
             process = stack.enter_context(subprocess.Popen(argv, env=variables))
             stack.callback(process.kill)
             return process
@@ -84,40 +79,12 @@ def check_model(path, sites, tolerance=1e-5):
 
 
 @pytest.mark.extended
-@pytest.mark.thorough
-def test_a_new_site_sends_little_beside_an_old_site_and_an_old_gateway(tmp_path):
-    model, updates = run_mixed(tmp_path, of_version("0.1.0", "gateway-east", "trainer-east", "gateway-north"))
-    check_model(model, SITES)
-    assert updates["east"].nbytes == updates["north"].nbytes > 24 * HEAD_NBYTES
-    assert updates["south"].nbytes == pytest.approx(HEAD_NBYTES, rel=0.01)
-    assert updates["south"].nbytes_down == updates["north"].nbytes_down == pytest.approx(HEAD_NBYTES, rel=0.01)
-
-
-@pytest.mark.extended
-@pytest.mark.thorough
-def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_path):
-    old = of_version("0.1.0", "gateway-east", "trainer-east", "trainer-north")
-    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
-    check_model(model, SITES)
-    assert updates["south"].nbytes == pytest.approx(23 * HEAD_NBYTES, rel=0.001)
-    assert len({update.release.nbytes_in for update in updates.values()}) == 1
-
-
-@pytest.mark.extended
-def test_the_masks_of_the_newest_releases_cancel_todays(tmp_path):
-    old = dict(zip(("gateway-east", "gateway-north"), list(releases.VERSIONS)[-2:], strict=True))
-    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
+def test_the_masks_of_the_last_release_cancel_todays(tmp_path):
+    old = ["gateway-east", "trainer-east", "gateway-north"]
+    # A hub leaves the weights capped while a site runs 0.12, but a local plan knows no versions.
+    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true", "training.weightCap=1024")
     check_model(model, SITES)
     assert [updates[site].nbytes for site in SITES] == pytest.approx([23 * HEAD_NBYTES] * 3, rel=0.001)
-
-
-@pytest.mark.extended
-@pytest.mark.thorough
-@pytest.mark.parametrize("process", ["initialise", "aggregator"])
-def test_a_secure_job_that_version_0_9_has_begun_or_aggregates_keeps_its_tensors_tied(tmp_path, process):
-    model, updates = run_mixed(tmp_path, of_version("0.9.0", process), "aggregation.secure=true")
-    check_model(model, SITES)
-    assert updates["south"].nbytes == pytest.approx(23 * HEAD_NBYTES, rel=0.001)
 
 
 def test_a_secure_job_counts_a_tied_tensor_once_and_downloads_it_once_in_int8(tmp_path):
@@ -140,18 +107,11 @@ def test_a_secure_program_may_untie_parameters_after_it_has_connected(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.thorough
-def test_a_new_site_works_with_an_old_hub(tmp_path):
-    old = of_version("0.1.0", "aggregator")
-    model, _ = run_mixed(tmp_path, old, *ALONE, "privacy.filters=[{name: normClip, maxNorm: 99}]")
-    check_model(model, ["north"])
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("old", [["aggregator"], ["gateway-north", "trainer-north"]], ids=["hub", "site"])
-@pytest.mark.parametrize("version", releases.each_since("0.2.0"))
-def test_a_release_exchanges_only_changes_with_this_one(tmp_path, version, old):
-    model, updates = run_mixed(tmp_path, of_version(version, *old), *ALONE)
+@pytest.mark.parametrize(
+    "old", [["aggregator"], ["gateway-north", "trainer-north"], ["trainer-north"]], ids=["hub", "site", "image"]
+)
+def test_the_last_release_exchanges_only_changes_with_this_one(tmp_path, old):
+    model, updates = run_mixed(tmp_path, old, *ALONE)
     check_model(model, ["north"])
     assert updates["north"].nbytes == updates["north"].nbytes_down == pytest.approx(HEAD_NBYTES, rel=0.01)
 

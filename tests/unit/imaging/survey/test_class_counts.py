@@ -1,19 +1,16 @@
 """What a site's statistics contain about its classes, and what they never contain."""
 
 import json
-import subprocess
-import sys
 from dataclasses import asdict
 
 import pytest
-from tests import releases
 from tests.unit.imaging.datasets.classified_sites import pictures, site, table
 from tests.unit.imaging.survey import sites
 
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
 from fedward_protocol.datasets.comparison import compare_sites
-from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, Report, pack_statistics
+from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, Report
 
 
 @pytest.fixture
@@ -84,12 +81,6 @@ def test_a_folder_with_masks_keeps_its_statistics_whatever_its_table_holds(tmp_p
     after = inspected(root, min_cases=2)
     assert counts(after) == {"grade": {"0": len(sites.NAMES) - 2, "1": 2}}
     assert after.model_copy(update={"targets": ()}) == before
-
-
-def test_a_hub_of_version_0_2_reads_statistics_with_classes(tmp_path, inspected):
-    packed = pack_statistics(inspected(site(tmp_path / "site", diagnosis="aaabbb")))
-    code = "import sys, fedward_protocol.inspection as old; print(old.unpack_statistics(sys.argv[1]).cases)"
-    assert subprocess.check_output([sys.executable, "-c", code, packed], env=releases.environment("e22cf7d8")) == b"6\n"
 
 
 @pytest.mark.parametrize(
