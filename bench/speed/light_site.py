@@ -17,6 +17,7 @@ from fedward_protocol.files import FileDigest
 from fedward_protocol.pki import Credentials, aggregator_name, gateway_name
 from fedward_protocol.probes import keep_chunk_buffers
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -40,7 +41,7 @@ class LightSite:
             job=job,
             site=self.name,
             versions=rpc.SUPPORTED,
-            software="bench",
+            software=SOFTWARE,
             training_cases=10,
             validation_cases=10,
             plan=plan.canonical() if self.has_gateway else b"",

@@ -82,6 +82,8 @@ TRUSTED = "fedward.io/believed"
 RENEW_AFTER = "fedward.io/renew-after"
 SAFE_DEFAULTS = "fedward.io/safe-defaults"
 """On the Secret with a job token: the job started under 0.13 or later, so all of a policy's defaults apply to it."""
+VERSION_NOTICE = "version-skew-"
+"""Begins the job's uid in a SiteJob that is no job, but shows at a hospital that it or the hub has to upgrade."""
 AUTHORITY = "fedward.io/authority"
 """Fingerprint of the trusted CAs, on certificates' Secrets and on the sites' Leases."""
 

@@ -22,6 +22,7 @@ WAITING_FOR_REPAIR = "WaitingForRepair"
 VOLUME_MISSING = "VolumeMissing"
 WAITING_FOR_QUORUM = "WaitingForQuorum"
 TOO_FEW_SITES = "TooFewSites"
+VERSION_SKEW = "VersionSkew"
 SITE_NAMESPACE_MISSING = "SiteNamespaceMissing"
 OPERATOR_FORBIDDEN = "OperatorForbidden"
 

@@ -90,7 +90,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.IDENTITY_MISMATCH: "the certificate does not match the claimed identity",
     Reason.SITE_NOT_IN_PLAN: "the site is not one of the job's sites",
     Reason.SITE_REVOKED: "the site was revoked",
-    Reason.VERSION_UNSUPPORTED: "there is no common protocol version",
+    Reason.VERSION_UNSUPPORTED: "the trainer's image does not fit the site's release; build it on the hub's release",
     Reason.JOB_TOKEN_MISSING: "the trainer sent no job token",
     Reason.JOB_TOKEN_MALFORMED: "the job token cannot be read",
     Reason.JOB_TOKEN_FORGED: "the job token was not signed by the site's operator",

@@ -15,6 +15,7 @@ import grpc
 
 from fedward_protocol import job_token, rpc
 from fedward_protocol.pki import gateway_name
+from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 
@@ -62,6 +63,7 @@ def open_session(gateway: str, **wrong: object) -> str:
     hello = pb.Hello(
         job=pb.JobRef(uid=str(values["uid"]), attempt=int(str(values["attempt"]))),
         site=str(values.get("site", values["own"])),
+        software=SOFTWARE,
         plan=Path("/job/plan.json").read_bytes().replace(*values.get("change", (b"", b""))),
     )
     credentials = grpc.ssl_channel_credentials(Path("/gateway/ca.crt").read_bytes())

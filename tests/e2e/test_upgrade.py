@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from hack.federation import installation
-from hack.federation.installation import RESEARCH, ROOT, ended, pods, volume
+from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
 from hack.kube.waiting import wait_until
 from tests import releases
 from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM
@@ -21,8 +21,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
 
 NEW = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 # Images are told apart by their tags, so the previous release is the last one with another version than the checkout.
-PREVIOUS = [version for version in releases.VERSIONS if version != NEW][-1]
-OLD = os.environ.get("FEDWARD_UPGRADE_FROM", PREVIOUS)
+OLD = [version for version in releases.VERSIONS if version != NEW][-1]
 RELEASE = releases.VERSIONS[OLD]
 SITES = ("north", "west")
 AT_SITE = ("operator", "gateway", "trainer")
@@ -39,6 +38,11 @@ def released_images(folder):
     return {name: cache / f"fedward/images/{name}.tar" for name in AT_HUB}
 
 
+def policy_with_defaults(site):
+    """Return a policy that leaves approval and privacy to the defaults, which the upgrade makes stricter."""
+    return {field: value for field, value in policy(site).items() if field not in ("approval", "privacy")}
+
+
 @pytest.fixture
 def released(bare, tmp_path):
     """A hub and two sites, installed with the release's charts, images and command."""
@@ -48,6 +52,7 @@ def released(bare, tmp_path):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(installation, "ROOT", releases.unpacked(RELEASE))
         patch.setenv("PYTHONPATH", releases.environment(RELEASE)["PYTHONPATH"])
+        patch.setattr(installation, "policy", policy_with_defaults)
         bare.install_hub()
         for name in SITES:
             bare.install_site(name, bare.invite(name))
@@ -105,7 +110,7 @@ def test_a_job_completes_across_an_upgrade_with_ledger_and_audit_chain_intact(re
 
     released.upgrade_hub()
     wait_for_version(hub, "fedward", "hub-operator", NEW)
-    released.upgrade_site("north")
+    released.upgrade_site("north", "--set", "policy.privacy.exactResults=true")  # the running job keeps its terms
     for component in ("site-operator", "gateway"):  # a running trainer keeps its image
         wait_for_version(north.cluster, north.namespace, component, NEW)
         wait_for_version(west.cluster, west.namespace, component, OLD)
@@ -119,6 +124,11 @@ def test_a_job_completes_across_an_upgrade_with_ledger_and_audit_chain_intact(re
         assert list(charges(site).values()) == 3 * list(charged.values()), "each round is charged once"
     assert verified_audit_log(released, north).startswith(logged)
     assert verified_audit_log(released, west)
+
+    released.upgrade_site("north", "--set", "policy.approval=automatic,policy.privacy.minCases=0")
+    for name in SITES:
+        condition = "--for=condition=Compatible"
+        hub.kubectl("wait", condition, f"federatedsite/{name}", "--timeout=60s")
 
     # The site that was not upgraded also accepts a plan of the new hub.
     hub.kubectl("apply", "-f", "-", manifest=job("afterwards", 1))

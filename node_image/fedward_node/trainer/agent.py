@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib.metadata
 import itertools
 import logging
 import os
@@ -51,6 +50,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.loss import sampled_epsilon
 from fedward_protocol.quantities import CORE_TURNS
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.rpc import SUPPORTED
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -241,7 +241,7 @@ class Agent:
             job=self._job,
             site=self._site,
             versions=SUPPORTED,
-            software=f"fedward {importlib.metadata.version('fedward')}",
+            software=SOFTWARE,
             training_cases=cases.training,
             validation_cases=cases.validation,
             skipped_cases=cases.skipped,

@@ -45,12 +45,6 @@ class GpuFields(Resource):
     )
 
 
-class SiteStatusFields(Resource):
-    """Deprecated fields of a FederatedSite's status."""
-
-    hub_version: str | None = Field(None, max_length=64, description="Deprecated. Version of the hub's operator")
-
-
 class SiteJobStatusFields(Resource):
     """Deprecated fields of a SiteJob's status."""
 

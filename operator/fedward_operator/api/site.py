@@ -6,7 +6,6 @@ from typing import Annotated, Literal
 
 from pydantic import ConfigDict, Field
 
-from fedward_operator.api import deprecated
 from fedward_operator.api.common import ApiVersion, CamelCase, Conditions, Metadata, Resource, Timestamp
 from fedward_protocol.datasets.inspection import LONGEST_REPORT, REPORT_PARTS, Count
 from fedward_protocol.plan import Name
@@ -23,7 +22,7 @@ class PublishedDataset(Resource):
         "", max_length=REPORT_PARTS * LONGEST_REPORT, description="Packed; empty while there are none"
     )
     warnings: Warnings = Field({}, description="Counts by code")
-    min_cases: int = Field(0, ge=0, description="The policy's minCases for it; a site before 0.9 sends none")
+    min_cases: int = Field(0, ge=0, description="The policy's minCases for it")
 
 
 class FederatedSiteSpec(Resource):
@@ -38,7 +37,7 @@ class FederatedSiteSpec(Resource):
     )
 
 
-class FederatedSiteStatus(deprecated.SiteStatusFields):
+class FederatedSiteStatus(Resource):
     """Status of a FederatedSite."""
 
     observed_generation: int = Field(0, ge=0, description="Generation that this status describes")

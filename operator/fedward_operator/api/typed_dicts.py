@@ -206,7 +206,6 @@ class FederatedSiteSpecDict(TypedDict, total=False):
 
 @final
 class FederatedSiteStatusDict(TypedDict, total=False):
-    hubVersion: str
     observedGeneration: int
     lastSeen: str
     version: str

@@ -151,7 +151,6 @@ class HubSiteJobView:
     admitted: bool = False
     position: int | None = None
     turn: Turn | None = None
-    created: str = ""
     gpus: int | None = None
 
     @property
@@ -227,7 +226,8 @@ def view_heartbeat(item: Manifest, now: datetime, *, is_first: bool = False) -> 
     if sent is not None and now - sent > _MAX_CLOCK_ERROR:
         now = sent
     try:
-        offer = FederatedSiteStatus.model_validate_json(annotations.get(naming.OFFER, ""))
+        # A field of a newer release must not hide the site's version.
+        offer = FederatedSiteStatus.model_validate_json(annotations.get(naming.OFFER, ""), extra="ignore")
     except ValidationError:
         offer = FederatedSiteStatus()
     return Heartbeat(
@@ -260,7 +260,6 @@ def view_site_job(item: SiteJobDict) -> HubSiteJobView:
         admitted=conditions.is_admitted(status.get("conditions") or ()),
         position=status.get("queuePosition"),
         turn=read_turn(metadata.get("annotations") or {}),
-        created=metadata.get("creationTimestamp", ""),
         gpus=((spec.get("resources") or {}).get("gpu") or {}).get("count"),
     )
 

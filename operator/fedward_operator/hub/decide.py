@@ -10,6 +10,7 @@ from fedward_operator.api.job import quorum_of
 from fedward_operator.api.typed_dicts import RepeatedRoundDict
 from fedward_operator.conditions import find
 from fedward_operator.hub.observed import Decision, Observed, Stage
+from fedward_operator.hub.queue import skew_problem
 from fedward_operator.hub.status import (
     is_tracking_settled,
 )
@@ -290,12 +291,13 @@ def _waits_for_tracker(seen: Observed, overdue_s: float) -> bool:
 
 
 def _find_missing_sites(seen: Observed) -> Problem | None:
-    """Return the problem if fewer sites are connected than the quorum."""
+    """Return the problem if fewer sites are connected than the quorum, or fewer have a version that can take part."""
     sites = quorum_sites(seen.sites or (), seen.spec.evaluation)
     absent = [site for site in sites if not seen.connected.get(site)]
     connected = len(sites) - len(absent)
     quorum = quorum_of(seen.spec.rounds, len(sites))
     if connected >= quorum:
-        return None
+        skewed = [site for site in sites if site in seen.skewed and site not in absent]
+        return skew_problem(seen, skewed) if connected - len(skewed) < quorum else None
     count = f"{connected} of {len(sites)} sites are connected and the quorum is {quorum}"
     return Problem(reasons.WAITING_FOR_SITES, f"{count}; not connected: {', '.join(absent)}"[:2048])

@@ -95,6 +95,7 @@ class Observed:
         new_notes: the automatic choices and the warnings of a new plan, until they are in the job's status.
         members: the sites in the plan that are members of the federation, and when they joined, in Unix seconds.
         with_gpu: the sites whose trainers get a GPU.
+        skewed: cause and remedy for each site that gets no job, because its release is too far from the hub's.
     """
 
     spec: FederatedJobSpec
@@ -115,6 +116,7 @@ class Observed:
     new_notes: PlanNotes | None = None
     members: Mapping[str, int] = field(default_factory=dict)
     with_gpu: frozenset[str] = frozenset()
+    skewed: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def dismissed(self) -> frozenset[str]:
@@ -124,9 +126,10 @@ class Observed:
 
     @property
     def excused(self) -> frozenset[str]:
-        """The sites that a quorum does not wait for, because they have refused the job or have not approved it yet."""
+        """The sites that a quorum does not wait for, because they may not run the job or have not approved it yet."""
         counted = quorum_sites(self.sites or (), self.spec.evaluation)
         refusing = {site for site, part in self.site_jobs.items() if part.state == "Refused"}
+        refusing |= self.skewed.keys() & set(self.sites or ())
         undecided = {site for site, part in self.site_jobs.items() if part.reason == reasons.APPROVAL_PENDING}
         if quorum_of(self.spec.rounds, len(counted)) >= len(counted):
             # A job that waits for all its sites gives an external one until its test's deadline to approve.

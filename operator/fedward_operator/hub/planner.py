@@ -41,6 +41,7 @@ from fedward_operator.hub.planning import (
     without_automatic_test,
 )
 from fedward_operator.hub.statistics import SharedData, shared_data
+from fedward_operator.hub.version_skew import skewed_sites
 from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, with_earlier_splits
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
@@ -181,17 +182,17 @@ class Planner:
             job = without_automatic_test(job, sites, earlier)
             given = given_fields(job.spec)
             heartbeats = self._heartbeats(training_sites(sites, spec.evaluation))
+            skewed = [text for site, text in skewed_sites(self._caches).items() if site in heartbeats]
+            if job.spec.model.auto and skewed:
+                # Their statistics would shape a plan that they may never train.
+                return Problem(reasons.VERSION_SKEW, ". ".join(skewed)[:2048])
             shared = shared_data(spec.data.dataset, heartbeats)
             if job.spec.model.auto and (missing := shared.missing()):
                 return missing
-            offers = {site: each.offer if each else None for site, each in self._heartbeats(sites).items()}
             with_gpu = sites_with_gpu(spec, heartbeats, {})
             # Every round would wait for a site that trains on CPUs.
             has_gpu = bool(with_gpu) and with_gpu.issuperset(heartbeats)
-            versions = [offer.version if offer else "" for offer in offers.values()]
-            if spec.model.auto:
-                # Only an external site can be absent here. It may never come, so it must not limit the others.
-                versions = [offer.version for offer in offers.values() if offer]
+            versions = self._versions(sites, spec)
             ancestors = earlier.plan.lineage if earlier else ()
             of_all_sites = shared_data(spec.data.dataset, self._heartbeats(sites))
             statistics = of_all_sites.statistics
@@ -226,6 +227,14 @@ class Planner:
         if doubts:
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
+
+    def _versions(self, sites: tuple[str, ...], spec: FederatedJobSpec) -> list[str]:
+        """Return the versions that limit a job's plan, with empty text for a site that has never connected."""
+        heartbeats = self._heartbeats(sites).values()
+        if spec.model.auto:
+            # Only an external site can be absent here. It may never come, so it must not limit the others.
+            return [each.offer.version for each in heartbeats if each]
+        return [each.offer.version if each else "" for each in heartbeats]
 
     def _heartbeats(self, sites: tuple[str, ...]) -> dict[str, Heartbeat | None]:
         """Return the last heartbeat of each site that is not revoked."""

@@ -74,6 +74,9 @@ def standing_of(seen: Observed) -> Standing:
     wanted = Demand.FINISHING if _is_ending(seen) else Demand.NEEDED
     turns = {}
     for site in sites:
+        if site in seen.skewed:
+            turns[site] = Turn()  # it has a SiteJob if it got the job before the hub knew its version
+            continue
         takes_part = site in counted or _is_ending(seen)
         is_needed = site in awaited or (takes_part and not gives_way)
         demand = wanted if is_needed else Demand.STANDBY
@@ -81,6 +84,11 @@ def standing_of(seen: Observed) -> Standing:
     positions = (part.position for part in seen.site_jobs.values() if part.position is not None)
     position = max(positions, default=None) if stalled_since else None
     return Standing(turns, stalled_since, waits_for, position, None if gives_way else left_s)
+
+
+def skew_problem(seen: Observed, sites: Sequence[str]) -> Problem:
+    """Return the problem of a job that cannot reach its quorum without `sites`, whose releases do not fit the hub."""
+    return Problem(reasons.VERSION_SKEW, ". ".join(seen.skewed[site] for site in sites)[:2048])
 
 
 def _patience(seen: Observed, admitting: Sequence[str], quorum: int) -> timedelta:
@@ -94,17 +102,14 @@ def _patience(seen: Observed, admitting: Sequence[str], quorum: int) -> timedelt
 
 
 def _order(seen: Observed) -> str | None:
-    """Return when the job's trainers were first allowed to start, which orders the sites' queues; None if not yet.
-
-    For a SiteJob without that time, as version 0.2 wrote them, its creation time counts.
-    """
+    """Return when the job's trainers were first allowed to start, which orders the sites' queues; None if not yet."""
     parts = (part for part in seen.site_jobs.values() if not part.suspend)
-    return min(filter(None, (part.turn.order if part.turn else part.created for part in parts)), default=None)
+    return min(filter(None, (part.turn.order for part in parts if part.turn)), default=None)
 
 
 def _has_admitted(seen: Observed, site: str) -> bool:
     part = seen.site_jobs.get(site)
-    return part is not None and part.admitted and not _has_failed(seen, site)
+    return part is not None and part.admitted and not _has_failed(seen, site) and site not in seen.skewed
 
 
 def _has_failed(seen: Observed, site: str) -> bool:
@@ -159,21 +164,20 @@ def _waits_for(seen: Observed, counted: Sequence[str], admitting: Sequence[str],
         return Problem(
             reasons.WAITING_FOR_REPAIR, f"the quorum is {quorum}, and these sites have failed: {', '.join(failed)}"
         )
+    skewed = [site for site in counted if site in seen.skewed]
+    if len(counted) - len({*failed, *skewed}) < quorum:
+        return None if _is_ending(seen) else skew_problem(seen, skewed)
     answered = {
         site: part for site, part in seen.site_jobs.items() if site in counted and part.state != reasons.PENDING
     }
-    against = [f"{site} ({part.reason})" for site, part in answered.items() if site not in admitting]
+    against = [f"{site} ({part.reason})" for site, part in answered.items() if site not in (*admitting, *skewed)]
     if len(admitting) < quorum and against:
         count = f"{len(admitting)} of {len(counted)} sites have admitted the job and the quorum is {quorum}"
         declined = [site for site, part in answered.items() if part.reason == reasons.DECLINED]
         if declined and len(counted) - len({*declined, *failed}) < quorum:
             text = f"the job cannot reach its quorum of {quorum}, because it was declined by {', '.join(declined)}"
             return Problem(reasons.WAITING_FOR_ADMISSION, text)
-        against += [f"{site} (no answer yet)" for site in counted if site not in answered]
+        against += [f"{site} (no answer yet)" for site in counted if site not in answered and site not in skewed]
         return Problem(reasons.WAITING_FOR_ADMISSION, f"{count}; waiting for {', '.join(against)}")
-    places = [
-        f"position {part.position} in the queue at {site}" if part.position else f"in the queue at {site}"
-        for site, part in answered.items()
-        if part.position or part.reason == reasons.WAITING_FOR_TURN  # a site of 0.2 reports no place
-    ]
+    places = [f"position {part.position} in the queue at {site}" for site, part in answered.items() if part.position]
     return Problem(reasons.WAITING_FOR_TURN, "; ".join(places)) if places else None

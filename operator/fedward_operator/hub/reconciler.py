@@ -34,6 +34,7 @@ from fedward_operator.hub.planner import Planner, PlanReference, recorded_plan
 from fedward_operator.hub.settings import HubSettings
 from fedward_operator.hub.status import build_status, invalid_status
 from fedward_operator.hub.tracking import TrackerReconciler
+from fedward_operator.hub.version_skew import skewed_sites
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.kube.informer import Key
@@ -238,6 +239,7 @@ class HubReconciler:
             members=members_of(caches, sites or ()),
             site_jobs=site_jobs,
             with_gpu=sites_with_gpu(spec, heartbeats, site_jobs),
+            skewed=skewed_sites(caches),
             aggregator=aggregator,
             pods=pods,
             not_created=not_created,
@@ -398,7 +400,10 @@ class HubReconciler:
     def _outdated_sites(self, owner: Owner, plan: PlanReference, attempt: int) -> Iterator[str]:
         """Yield the sites whose SiteJob is missing, is suspended, or has another attempt or aggregator address."""
         name = naming.site_job(owner.name, owner.namespace)
+        skewed = skewed_sites(self._caches)
         for site in plan.sites:
+            if site in skewed:
+                continue  # it gets the job once it, or the hub, has been upgraded
             site_job = self._caches.site_jobs.get((naming.site_namespace(site), name))
             if site_job is None:
                 yield site

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
-from importlib.metadata import version
 from typing import cast
 
 from fedward_operator import conditions, naming, reasons
@@ -14,10 +13,10 @@ from fedward_operator.conditions import ConditionState
 from fedward_operator.hub.cache import HEARTBEAT_TIMEOUT, Heartbeat, HubCaches, SiteView, view_site
 from fedward_operator.hub.certificates import HubAuthority
 from fedward_operator.hub.members import account_of
+from fedward_operator.hub.settings import HubSettings
+from fedward_operator.hub.version_skew import skew_of, update_notice
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
-
-_VERSION = version("fedward")
 
 
 def site_status(site: SiteView, heartbeat: Heartbeat | None, now: datetime) -> FederatedSiteStatusDict:
@@ -29,13 +28,17 @@ def site_status(site: SiteView, heartbeat: Heartbeat | None, now: datetime) -> F
         finding = ConditionState("Connected", False, reasons.HEARTBEAT_MISSED, "heartbeats have stopped")
     else:
         finding = ConditionState("Connected", True, reasons.CONNECTED)
+    findings = [finding]
+    if skew := skew_of(site.name, heartbeat):
+        findings.append(ConditionState("Compatible", False, reasons.VERSION_SKEW, skew.message))
+    elif heartbeat is not None and heartbeat.offer.version:
+        findings.append(ConditionState("Compatible", True, reasons.AS_EXPECTED))
     offer = heartbeat.offer.model_dump(by_alias=True) if heartbeat else {}
     document = offer | {
         "cases": offer.get("cases") or None,  # the API server may drop an empty map
         "lastSeen": conditions.show_time(heartbeat.renewed_at) if heartbeat and not finding.holds else None,
-        "hubVersion": _VERSION,
         "observedGeneration": site.generation,
-        "conditions": conditions.join(site.status.get("conditions") or (), [finding], site.generation, now),
+        "conditions": conditions.join(site.status.get("conditions") or (), findings, site.generation, now),
     }
     return cast(FederatedSiteStatusDict, FederatedSiteStatus.model_validate(document).as_stored())
 
@@ -48,11 +51,13 @@ class FederatedSiteReconciler:
         client: Client,
         caches: HubCaches,
         authority: HubAuthority,
+        settings: HubSettings,
         availability_changed: Callable[[], None],
         now: Callable[[], datetime],
     ) -> None:
-        """`availability_changed` is called when a site's connection, membership or statistics change."""
+        """`availability_changed` is called when a site's connection, membership, version or statistics change."""
         self._client, self._caches, self._authority, self._now = client, caches, authority, now
+        self._settings = settings
         self._availability_changed = availability_changed
         self._available: dict[str, tuple[object, ...]] = {}
 
@@ -68,7 +73,8 @@ class FederatedSiteReconciler:
             return None
         heartbeat = self._caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT))
         is_connected = site.is_connected(heartbeat, now)
-        available = is_connected, site.revoked, account, heartbeat.statistics if heartbeat else ""
+        skew = skew_of(name, heartbeat)
+        available = is_connected, site.revoked, account, skew, heartbeat.statistics if heartbeat else ""
         if self._available.get(name) != available:
             self._available[name] = available
             self._availability_changed()
@@ -84,6 +90,7 @@ class FederatedSiteReconciler:
             await self._client.apply_status(kinds.FEDERATED_SITE, {"name": site.name, "uid": site.uid}, status)
         if heartbeat is None or not is_connected:
             return None
+        await update_notice(self._client, self._caches, self._settings, name, skew)
         if self._authority.fingerprint not in ("", heartbeat.announced_ca):
             # The site then renews its certificate at once.
             annotations = {naming.AUTHORITY: self._authority.fingerprint}

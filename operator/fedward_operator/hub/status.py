@@ -328,6 +328,8 @@ def _site_state(
     if dismissed or revoked:
         pending = "; the aggregator has not confirmed it yet" if stage is Stage.RUNNING and not dismissed else ""
         return reasons.FAILED, Reason.SITE_REVOKED.value, describe(Reason.SITE_REVOKED) + pending
+    if stage in (Stage.RUNNING, Stage.WAITING) and name in seen.skewed:
+        return "Refused", reasons.VERSION_SKEW, seen.skewed[name]
     state, reason, message = reasons.PENDING, "", ""
     site_job = seen.site_jobs.get(name)
     if site_job is not None and site_job.answered == site_job.attempt:

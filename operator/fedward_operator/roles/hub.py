@@ -57,7 +57,7 @@ def add_controllers(options: argparse.Namespace, manager: Manager, metrics: Metr
     writer = StatusWriter(client, kinds.FEDERATED_JOB, caches.jobs, jobs.is_busy)
     namespaces = _watch(manager, caches, options.research_namespace)
     reconciler = HubReconciler(client, caches, aggregators, authority, settings, now, writer, namespaces)
-    site_reconciler = FederatedSiteReconciler(client, caches, authority, queue_all, now)
+    site_reconciler = FederatedSiteReconciler(client, caches, authority, settings, queue_all, now)
     signer = SigningReconciler(client, caches, authority, settings.site_certificate_life, now)
 
     manager.run(authority.run)

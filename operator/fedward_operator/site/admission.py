@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 
-from fedward_operator import reasons
+from fedward_operator import naming, reasons
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import Privacy, Schedule, SitePolicySpec, Volume
 from fedward_operator.site.placement import covers, gpu_resource, node_selector_of, priority_class_of, tolerations_of
@@ -126,12 +126,18 @@ def awaits_choice(privacy: Privacy, *, is_new: bool) -> bool:
     return privacy.lacks_choice and (is_new or privacy.exact_results is False)
 
 
+def _reject_unreadable(job: SiteJobSpec) -> Rejected:
+    if job.job.uid.startswith(naming.VERSION_NOTICE):
+        return Rejected(reasons.VERSION_SKEW, job.plan[:256])
+    return Rejected(reasons.PLAN_INVALID, "this site's version cannot read the plan")
+
+
 def _rejections(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, *, is_new: bool) -> Iterator[Rejected]:
     """Yield a rejection for each rule of the policy that the job breaks. The researcher sees the first."""
     try:
         plan = Plan.parse(job.plan.encode())
     except ValueError:
-        yield Rejected(reasons.PLAN_INVALID, "this site's version cannot read the plan")
+        yield _reject_unreadable(job)
         return
     # An approval covers the SiteJob's fields and the plan's digest, but the trainer runs the plan's text.
     if not _plan_matches_request(plan, job):

@@ -23,6 +23,7 @@ from fedward_protocol import job_token, rpc
 from fedward_protocol.pki import CertificateFolder, Identity, aggregator_name, gateway_name
 from fedward_protocol.plan import Data, Evaluation, JobIdentity, Model, Network, Plan, Privacy, Rounds, Transport
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.rpc import Server
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
@@ -299,7 +300,7 @@ class Site:
             "job": pb.JobRef(uid=self.plan.job.uid, attempt=1),
             "site": SITE,
             "versions": pb.VersionRange(lowest=1, highest=1),
-            "software": "fedward 0.1.0",
+            "software": SOFTWARE,
             "training_cases": 20,
             "validation_cases": 5,
             "plan": self.plan.canonical(),

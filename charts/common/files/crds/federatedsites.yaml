@@ -34,6 +34,9 @@ spec:
     - name: Version
       type: string
       jsonPath: .status.version
+    - name: Compatible
+      type: string
+      jsonPath: .status.conditions[?(@.type=="Compatible")].status
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -79,10 +82,6 @@ spec:
             type: object
             description: Status of a FederatedSite.
             properties:
-              hubVersion:
-                type: string
-                description: Deprecated. Version of the hub's operator
-                maxLength: 64
               observedGeneration:
                 type: integer
                 description: Generation that this status describes

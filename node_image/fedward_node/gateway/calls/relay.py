@@ -40,6 +40,7 @@ from fedward_protocol.job_token import JobToken
 from fedward_protocol.pki import Certificate, Identity, ca_keys
 from fedward_protocol.plan import JobIdentity, Plan, explain_unreadable
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.releases import find_skew
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 
@@ -325,6 +326,7 @@ class Session:
         """
         with self._metrics.attending():
             received = await self._read_hello(context)
+            await self._check_release(received, channel)
             plan = self._plans.add(self._token, received.plan)
             self._metrics.score = plan.evaluation.metric
             self._metrics.most_metrics = plan.evaluation.most_metrics
@@ -380,6 +382,18 @@ class Session:
         check_sender(self._token, message.hello.job, message.hello.site)
         return message.hello
 
+    async def _check_release(self, received: pb.Hello, channel: grpc.aio.Channel) -> None:
+        """Decline the job if the trainer's image is more than one release from the gateway.
+
+        Its plan is then not stored, so it gets no model and sends no update. Nothing that it has counted leaves.
+        """
+        skew = find_skew(received.software.removeprefix("fedward "), "the trainer's image", "the site")
+        if skew is not None:
+            blank = pb.Hello(job=received.job, site=received.site, versions=rpc.SUPPORTED)
+            # Trainers of all releases know this reason, and stop. They would try again after an unknown one.
+            refused = RefusedError(Reason.VERSION_UNSUPPORTED, skew.message)
+            await self._decline(egress.hello(blank, self._token.min_cases), FederationStub(channel), refused)
+
     async def _decline(self, hello: pb.Hello, stub: FederationAsyncStub, refused: RefusedError) -> NoReturn:
         """Tell the hub that this site fails the job because of `refused`, audit that, and raise the error."""
         await self._audit.write("failure", self._token, reason=refused.reason)
@@ -424,7 +438,7 @@ class Session:
         message: object = await call.read()
         with self._metrics.relayed():
             while isinstance(message, pb.HubMessage):
-                # No budget is reserved for a preparing trainer, so it gets no work, which hubs before 0.10 would send.
+                # No budget is reserved for a preparing trainer, so it gets no work, even if the hub sends some.
                 if not self._is_preparing or message.WhichOneof("body") in ("welcome", "heartbeat", "abort"):
                     outgoing.follow(message)
                     await self._pass_down(message, plan, call, context)

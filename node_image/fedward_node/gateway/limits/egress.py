@@ -6,9 +6,7 @@ hospital's policy: means and counts of fewer cases are left out.
 
 from __future__ import annotations
 
-import importlib.metadata
 import math
-import re
 from collections.abc import Collection, Mapping
 
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -16,11 +14,10 @@ from fedward_protocol.datasets.traits import GATEWAY_TRAITS, Trait, known_traits
 from fedward_protocol.job_token import Export
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError, describe
+from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.rpc import SUPPORTED, negotiate
 from fedward_protocol.wire import federation_pb2 as pb
 
-_SOFTWARE = re.compile(r"[A-Za-z0-9 .+_-]{1,64}")
-_OWN_SOFTWARE = f"fedward {importlib.metadata.version('fedward')}"
 _STAGES = frozenset({"fetch", "evaluate", "train", "submit", "wait"})
 _DIGEST_NBYTES = 32
 _MAX_CASES = 2**53
@@ -41,8 +38,6 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
     It names the gateway's own Fedward version, and the protocol versions that both trainer and gateway support.
     """
     negotiate(SUPPORTED, message.versions)
-    if not _SOFTWARE.fullmatch(message.software):
-        raise RefusedError(Reason.MALFORMED, "the software's name is too long or has unusual characters")
     # Some traits follow from the hospital's policy, so a trainer cannot claim them.
     traits = set(message.traits) - GATEWAY_TRAITS
     if min_cases > 1:
@@ -54,7 +49,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
             lowest=max(SUPPORTED.lowest, message.versions.lowest),
             highest=min(SUPPORTED.highest, message.versions.highest),
         ),
-        software=_OWN_SOFTWARE,
+        software=SOFTWARE,
         packs=message.packs,
         is_preparing=message.is_preparing,
         training_cases=_count(message.training_cases, min_cases),

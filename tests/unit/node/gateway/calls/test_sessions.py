@@ -234,6 +234,18 @@ async def test_a_site_with_too_few_training_cases_leaves_the_job_at_once(site, h
     assert site.audit.of("failure")[0]["reason"] == "TooFewCases"
 
 
+@pytest.mark.parametrize("software", ["fedward 0.11.0", "fedward 99.0.0", "fedward", ""])
+async def test_a_trainer_that_is_more_than_one_release_away_leaves_the_job_and_gets_no_model(site, hub, software):
+    assert await refusal(site, site.metadata(), site.hello(software=software)) is Reason.VERSION_UNSUPPORTED
+    hello = await hub.receive("hello")
+    assert (hello.training_cases, hello.validation_cases) == (0, 0)
+    assert (await hub.receive("failure")).reason == "VersionUnsupported"
+    assert site.audit.of("failure")[0]["reason"] == "VersionUnsupported"
+
+    request = pb.FetchModelRequest(job=hello.job, digest=DIGEST)
+    assert await refusal_of(site.stub().FetchModel(request, metadata=site.metadata()).read()) is Reason.PLAN_UNKNOWN
+
+
 async def test_only_the_code_of_a_failure_is_sent_and_logged(site, hub, caplog):
     call = await site.connect()
     refused = pb.Refusal(reason="DatasetEmpty", message="/data/patient-smith is empty")

@@ -1,12 +1,11 @@
 """Every field that leaves is chosen by the gateway, bounded, or audited."""
 
-import importlib.metadata
-
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.node.factories import refusal_of
 
 from fedward_node.gateway.limits.disclosure import PROGRESS_BURST, RULES, Audited
 from fedward_protocol.reasons import Reason
+from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.site_events import SiteEvent
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -120,8 +119,8 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
 
 
 async def test_the_gateway_chooses_the_software_and_the_round(site, hub):
-    call = await site.connect(site.hello(software="Erika Mustermann 1961-03-02"))
-    assert (await hub.receive("hello")).software == f"fedward {importlib.metadata.version('fedward')}"
+    call = await site.connect(site.hello(software=f"{SOFTWARE} Erika Mustermann 1961-03-02"))
+    assert (await hub.receive("hello")).software == SOFTWARE
     hub.send(pb.HubMessage(train=pb.Train(round=2)))
     await call.read()
     await call.write(pb.SiteMessage(progress=pb.Progress(round=19610302, stage="train")))
