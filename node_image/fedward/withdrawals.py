@@ -14,6 +14,7 @@ from fedward_protocol.datasets.consent_columns import TABLES
 from fedward_protocol.datasets.opt_out_files import find_lists, may_be_opt_out_list
 from fedward_protocol.datasets.opt_out_matching import Doubt, LineMatch, Matches, Objection, match_lines
 from fedward_protocol.datasets.opt_outs import Line, read_opt_outs
+from fedward_protocol.parsing.text import readable_text
 from fedward_protocol.reasons import Reason, RefusedError
 
 _WORKBOOK = ".xlsx"
@@ -117,7 +118,6 @@ def _named_in_tables(lines: set[Line], root: Path) -> set[Line]:
             continue
         if path.suffix.lower() == _WORKBOOK:
             return lines
-        content = (root / path).read_bytes()
-        text = "\n".join(content.decode(encoding, "replace") for encoding in ("utf-8", "cp1252", "utf-16")).casefold()
+        text = readable_text((root / path).read_bytes()).casefold()
         found |= {line for line in lines if re.search(rf"(?<![\w.]){re.escape(line.name.casefold())}(?![\w.])", text)}
     return found

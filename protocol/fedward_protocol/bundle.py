@@ -6,10 +6,10 @@ sub-folders, which it leaves out: scripts/networks/unet.py has the key networks.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 
+from fedward_protocol.parsing.json_text import JsonError, TooDeepError, parse_json
 from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_NBYTES = 1 << 20
@@ -65,10 +65,16 @@ def files_by_path(files: Mapping[str, str]) -> dict[str, str]:
 
 
 def is_case_list(text: str) -> bool:
-    """Tell whether a JSON file lists cases, whose names must stay at their site."""
+    """Tell whether a JSON file lists cases, whose names must stay at their site.
+
+    Raises:
+        RefusedError: BUNDLE_INVALID if it is nested too deeply to tell.
+    """
     try:
-        document = json.loads(text)
-    except ValueError:
+        document = parse_json(text, allows_repeats=True)
+    except TooDeepError as error:
+        raise RefusedError(Reason.BUNDLE_INVALID, f"a JSON file of the bundle {error.cause}", error.remedy) from None
+    except JsonError:
         return False
     lists = document.values() if isinstance(document, dict) else [document]
     return "_target_" not in text and any(

@@ -1,12 +1,11 @@
-"""Write every CSV file so that a spreadsheet keeps its text as text, and decode what a spreadsheet has saved."""
+"""Write every CSV file so that a spreadsheet keeps its text as text, and undo that."""
 
 from __future__ import annotations
 
-import codecs
 import csv
 import io
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 _MONTH = "(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(uary|ruary|ch|il|e|y|ust|t|tember|ober|ember)?"
 _CONVERTED = re.compile(
@@ -33,36 +32,6 @@ def plain_cell(text: str) -> str:
     text = text.replace("\N{ZERO WIDTH SPACE}", "").replace("\N{ZERO WIDTH NO-BREAK SPACE}", "").strip()
     formula = re.fullmatch(r'="(.*)"', text) if text.startswith("=") else None
     return (formula[1] if formula else text.removeprefix("'")).strip()
-
-
-def decode_text(content: bytes) -> str:
-    """Decode UTF-16 with a byte order mark, UTF-8, or else the Western encoding of Windows.
-
-    Raises:
-        UnicodeDecodeError: the content is in none of these encodings.
-    """
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.decode("utf-16")
-    if (position := content.find(b"\0")) >= 0:
-        raise UnicodeDecodeError("utf-8", content, position, position + 1, "binary")
-    try:
-        return content.decode("utf-8-sig")
-    except UnicodeError:
-        return content.decode("cp1252")
-
-
-def has_stray_quote(lines: Sequence[str], delimiter: str) -> bool:
-    """Return whether the lines that were parsed as one row are several rows, joined by a quote that is left open.
-
-    Such a quote runs to the end of the text, or to the opening quote of a later cell.
-    """
-    if len(lines) < 2:
-        return False
-    try:
-        list(csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True))
-    except csv.Error:
-        return True
-    return False
 
 
 def csv_text(rows: Iterable[Iterable[object]]) -> str:

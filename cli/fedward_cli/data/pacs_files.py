@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import re
 from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_imaging.importing.report import CannotImportError
+from fedward_protocol.parsing.text import readable_text
 
 _MAX_NBYTES = 16 << 20
 _UID = re.compile(r"[0-9]+(\.[0-9]+){3,}|2\.25\.[0-9]{5,}")
@@ -48,4 +48,4 @@ def _read(path: Path) -> str:
         raise CannotImportError(f"{path}: {error.strerror}; check the path") from None
     if len(content) > _MAX_NBYTES:
         raise CannotImportError(f"{path} is larger than {_MAX_NBYTES >> 20} MiB; check that it is the right file")
-    return content.decode(json.detect_encoding(content), errors="replace")
+    return readable_text(content)

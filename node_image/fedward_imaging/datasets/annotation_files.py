@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Iterable
 from enum import StrEnum
@@ -10,6 +9,7 @@ from itertools import islice
 from pathlib import Path
 from typing import BinaryIO
 
+from fedward_protocol.parsing.text import readable_text
 from fedward_protocol.reasons import Reason, RefusedError
 
 IMPORT_REMEDY = "convert them to masks with `fedward data import FOLDER NEW_FOLDER`, and use the new folder"
@@ -97,7 +97,7 @@ def _peek(open_file: Callable[[], BinaryIO]) -> str:
             content += stream.read()
     except OSError:
         return ""
-    return content.decode(json.detect_encoding(content), errors="replace")
+    return readable_text(content)
 
 
 def describe_annotations(files: Iterable[Path]) -> str | None:

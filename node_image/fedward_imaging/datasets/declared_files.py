@@ -33,7 +33,7 @@ from fedward_imaging.datasets.splits.lists.contents import READABLE_ENDINGS, fin
 from fedward_imaging.datasets.splits.lists.search import documents_among
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import read_label_table
-from fedward_imaging.datasets.tables.table import MAX_TABLE_BYTES, TableError, first_cells, is_table
+from fedward_imaging.datasets.tables.table import TableError, first_cells, is_table
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
@@ -44,6 +44,9 @@ from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.datasets.unopened import RESTORE, why_unopened
+from fedward_protocol.parsing.json_text import JsonError, parse_json
+from fedward_protocol.parsing.rows import MAX_TABLE_BYTES
+from fedward_protocol.parsing.text import NotTextError, decode_text
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
@@ -177,13 +180,15 @@ def _is_of_another_program(path: Path, keys: Set[str]) -> bool:
 
 
 def _documents_in(path: Path) -> list[Any]:
-    """Parse JSON or JSON Lines, even if its texts are not Unicode. A damaged file has no documents."""
-    content = path.read_bytes()
-    text = content.decode(json.detect_encoding(content), errors="replace")
+    """Parse JSON or JSON Lines. A damaged file has no documents."""
+    try:
+        text = decode_text(path.read_bytes())
+    except NotTextError:
+        return []
     for parts in ([text], text.split("\n")):
         try:
-            return [json.loads(part) for part in parts if part.strip()]
-        except (ValueError, RecursionError):
+            return [parse_json(part, allows_repeats=True) for part in parts if part.strip()]
+        except JsonError:
             continue
     return []
 

@@ -5,7 +5,6 @@ They are needed for a training program that lists its cases by itself.
 
 from __future__ import annotations
 
-import json
 import logging
 import re
 from contextlib import suppress
@@ -32,6 +31,7 @@ from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
+from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -119,8 +119,8 @@ def _file_that_holds_out(root: Path) -> str:
 def _is_foreign_split(file: Path) -> bool:
     """Return whether split.json has another structure than Fedward's, as a bundle's own list of cases may have."""
     try:
-        listed = json.loads(file.read_bytes())
-    except (OSError, ValueError):
+        listed = parse_json(read_text(file, Reason.MALFORMED), allows_repeats=True)
+    except (RefusedError, JsonError):
         return False
     names = listed.get("training") if isinstance(listed, dict) else None
     return not isinstance(names, list) or any(isinstance(each, dict | list) for each in names)

@@ -6,8 +6,6 @@ empty cell or a "2" differs between hospitals.
 
 from __future__ import annotations
 
-import csv
-import io
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -16,12 +14,18 @@ from pathlib import Path
 from fedward_protocol.datasets import name_index
 from fedward_protocol.datasets.opt_out_files import OPT_OUT, SIMILAR
 from fedward_protocol.datasets.unopened import why_unopened
-from fedward_protocol.spreadsheets import decode_text, has_stray_quote, plain_cell
+from fedward_protocol.parsing.rows import (
+    HEAD_LINES,
+    MAX_TABLE_BYTES,
+    NumberedRow,
+    OpenQuoteError,
+    find_delimiter,
+    read_rows,
+)
+from fedward_protocol.parsing.text import NotTextError, decode_text, readable_text
+from fedward_protocol.spreadsheets import plain_cell
 
 TABLES = (".csv", ".tsv")
-
-Row = tuple[int, Sequence[str]]
-"""A line's number and its cells."""
 
 _AGREEMENT = re.compile(r"consent|einwillig|einverst|(?<![a-z])opt(ed)?[\W_]*in(?![a-z])", re.IGNORECASE)
 _REFUSAL = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|withdrew", re.IGNORECASE)
@@ -33,9 +37,8 @@ _YES = re.compile(
 )
 _NO = re.compile(r"no?|none|false|0([.,]0)?|nein|falsch|-|", re.IGNORECASE)
 _ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPECIFIC)
-_DELIMITERS = ",;\t|"
 _HEAD_NBYTES = 1 << 14
-_MAX_LINES_ABOVE_HEADER = 30
+"""At least so much of a table is searched for words about consent, and more if its first lines are longer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,17 +72,18 @@ def find_dissent(path: Path) -> Dissent | None:
     is_named = is_named_for_consent(path)
     if cause := why_unopened(path):
         return Dissent(cause, is_damage=True) if is_named else None
-    with path.open("rb") as file:
-        head = file.read(_HEAD_NBYTES).replace(b"\0", b"").decode(errors="replace")
+    head = _read_head(path)
     if not (_AGREEMENT.search(head) or _REFUSAL.search(head)):
         return None
-    try:
-        text = decode_text(path.read_bytes())
-    except UnicodeError:
-        rows, _ = _best_reading(head)
-        damage = "is not plain text to its end"
+    if path.stat().st_size > MAX_TABLE_BYTES:
+        rows, _ = _rows_before_damage(head)
+        damage = f"is larger than the limit of {MAX_TABLE_BYTES >> 20} MiB"
     else:
-        rows, damage = _best_reading(text)
+        try:
+            rows, damage = _rows_before_damage(decode_text(path.read_bytes()))
+        except NotTextError:
+            rows, _ = _rows_before_damage(head)
+            damage = "is not plain text to its end"
     if not damage:
         cause_in_cell = dissent_in(rows)
         return Dissent(cause_in_cell) if cause_in_cell else None
@@ -90,31 +94,34 @@ def find_dissent(path: Path) -> Dissent | None:
     return None
 
 
-def _best_reading(text: str) -> tuple[list[Row], str]:
-    """Parse a text with the delimiter that gives the likeliest header. Commas within cells can outnumber it."""
-    # A last line of our own shows whether a quote is still open.
-    lines = [*io.StringIO(text, newline="").readlines(), "\n"]
-    readings = [_read_rows(lines, delimiter) for delimiter in _DELIMITERS]
-    return max(readings, key=lambda each: (max(map(_rank_as_header, _top(each[0])), default=()), bool(each[1])))
+def _read_head(path: Path) -> str:
+    """Return a table's text at least to the end of the lines among which its header lies."""
+    with path.open("rb") as file:
+        content = file.read(_HEAD_NBYTES)
+        while content.count(b"\n") < HEAD_LINES and len(content) < MAX_TABLE_BYTES:
+            more = file.read(len(content))
+            if not more:
+                break
+            content += more
+    return readable_text(content)
 
 
-def _read_rows(lines: Sequence[str], delimiter: str) -> tuple[list[Row], str]:
+def _rows_before_damage(text: str) -> tuple[list[NumberedRow], str]:
     """Return the rows before the first damage, and a description of that damage; "" if there is none."""
-    reader = csv.reader(lines, delimiter=delimiter)
-    rows: list[Row] = []
-    parsed = 0
+    rows = []
     try:
-        for cells in reader:
-            if has_stray_quote(lines[parsed : reader.line_num], delimiter):
-                return rows, f"opens a quote in line {parsed + 1} that is never closed"
-            parsed = reader.line_num
-            rows.append((parsed, cells))
-    except csv.Error:
-        return rows, f"cannot be read from line {parsed + 1} on"
+        for row in read_rows(text, find_delimiter(text, _is_key)):
+            rows.append(row)  # noqa: PERF402 - the rows before an error are needed
+    except OpenQuoteError as error:
+        return rows, str(error)
     return rows, ""
 
 
-def dissent_in(rows: Sequence[Row]) -> str | None:
+def _is_key(heading: str) -> bool:
+    return any(name_index.has_role(heading, role) for role in _ROLES)
+
+
+def dissent_in(rows: Sequence[NumberedRow]) -> str | None:
     """Describe the first cell of a consent column that does not plainly give consent; None if there is none."""
     first_line, header = max(_top(rows), key=_rank_as_header, default=(0, ()))
     below = [
@@ -142,18 +149,17 @@ def _has_shifted_refusal(cells: Sequence[str], column: int, width: int, consenti
     return bool(moved and refusing.fullmatch(moved))
 
 
-def _top(rows: Sequence[Row]) -> list[Row]:
-    return [(line, cells) for line, cells in rows[:_MAX_LINES_ABOVE_HEADER] if sum(map(bool, cells)) > 1]
+def _top(rows: Sequence[NumberedRow]) -> list[NumberedRow]:
+    return [(line, cells) for line, cells in rows[:HEAD_LINES] if sum(map(bool, cells)) > 1]
 
 
-def _rank_as_header(row: Row) -> tuple[int, ...]:
+def _rank_as_header(row: NumberedRow) -> tuple[int, ...]:
     """Return a sort key that is highest for the row that is most likely a table's header.
 
     A row with a column name for patients or cases ranks first, then an earlier row, then one with more cells.
     """
     line, cells = row
-    has_names = any(name_index.has_role(cell, role) for cell in cells for role in _ROLES)
-    return has_names, -line, len(cells)
+    return any(map(_is_key, cells)), -line, len(cells)
 
 
 def _answer_of_consent(heading: str) -> re.Pattern[str] | None:

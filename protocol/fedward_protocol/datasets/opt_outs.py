@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -24,8 +23,10 @@ from fedward_protocol.datasets.opt_out_files import (
 )
 from fedward_protocol.datasets.pools import pooled_folders, pooled_name
 from fedward_protocol.datasets.unopened import why_unopened
+from fedward_protocol.parsing.rows import MAX_TABLE_BYTES, read_rows
+from fedward_protocol.parsing.text import NotTextError, decode_text
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.spreadsheets import decode_text, plain_cell
+from fedward_protocol.spreadsheets import plain_cell
 
 SHORT_NUMBER = re.compile(r"\d{1,4}")
 """Matches a number of up to four digits, which is more often a count, a slice or a class than a patient."""
@@ -34,6 +35,7 @@ _ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPE
 """The kinds of columns that can hold the names in a list of opt-outs, in order of preference."""
 _DELIMITERS = "\t;|,"
 """The characters that can separate a line's cells, in order of preference."""
+_MAX_LINE_LENGTH = 1 << 17
 _CONSENT = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|consent|einwillig", re.IGNORECASE)
 _YES_OR_NO = re.compile(r"y(es)?|no?|true|false|[01x]|ja|nein|wahr|falsch|", re.IGNORECASE)
 
@@ -165,11 +167,13 @@ def _text_of(root: Path, path: Path) -> str:
     if path.suffix.lower() in DOCUMENTS:
         raise UnreadableOptOutsError(*unread)
     try:
+        if (root / path).stat().st_size > MAX_TABLE_BYTES:
+            raise UnreadableOptOutsError(f"{shown} is larger than the limit of {MAX_TABLE_BYTES >> 20} MiB", remove)
         text = decode_text((root / path).read_bytes())
     except OSError as error:
         detail = f"{shown} cannot be read ({error.strerror})"
         raise UnreadableOptOutsError(detail, "give it the permissions of the scans") from None
-    except UnicodeError:
+    except NotTextError:
         is_named_as_text = path.suffix.lower() in TEXTS
         cause, remedy = (f"{shown} is not a text file", "save it as UTF-8") if is_named_as_text else unread
         raise UnreadableOptOutsError(cause, remedy) from None
@@ -186,7 +190,9 @@ def _lines(file: str, content: str) -> Iterator[Line]:
         text = plain_cell(written)
         if text.startswith("#") or not re.search(r"[^\W_]", text) or re.fullmatch("sep=.", text):
             continue
-        cells = _cells(re.split(r"\s#", written)[0], f"line {number} of {file}")
+        if len(written) > _MAX_LINE_LENGTH:
+            raise UnreadableOptOutsError(f"line {number} of {file} is too long", "write one name in each line")
+        cells = _cells(re.split(r"\s#", written)[0])
         if not header and (found := _column_of_names(cells)):
             header, (column, role) = cells, found
         if cells == header:
@@ -205,13 +211,10 @@ def _lines(file: str, content: str) -> Iterator[Line]:
     _refuse_table_of_answers(file, header, rows)
 
 
-def _cells(line: str, place: str) -> list[str]:
+def _cells(line: str) -> list[str]:
     unquoted = re.sub(r'"[^"]*"', "", line)
     delimiter = next((each for each in _DELIMITERS if each in unquoted), _DELIMITERS[0])
-    try:
-        cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True), [])
-    except csv.Error:
-        raise UnreadableOptOutsError(f"{place} is too long", "write one name in each line") from None
+    _, cells = next(read_rows(line, delimiter, checks_quotes=False), (1, []))
     return [plain_cell(cell) for cell in cells] or [""]
 
 

@@ -23,8 +23,41 @@ OLD_BOOLEANS = frozenset({"y", "n", "yes", "no", "on", "off"})
 """Booleans in YAML 1.1, which kubectl reads, and text in YAML 1.2."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Rules:
+    nbytes: int
+    values: int
+    is_for_kubectl: bool
+
+
+_OF_MANIFESTS = _Rules(MAX_NBYTES, MAX_VALUES, is_for_kubectl=True)
+_OF_LISTS = _Rules(32 << 20, 1_000_000, is_for_kubectl=False)
+
+
 class YamlError(ValueError):
     """A text cannot be read; the message has the place and the cause."""
+
+
+class InvalidYamlError(YamlError):
+    """A text is no YAML, as opposed to YAML that exceeds a limit."""
+
+
+def load_texts(text: str) -> Any:
+    """Return the document of a text that is not meant for Kubernetes, with every value as text, so that 007 stays.
+
+    Such a text may list a dataset's cases, so it may be larger than a manifest.
+
+    Raises:
+        YamlError: it exceeds a limit. An `InvalidYamlError` if it is no YAML.
+    """
+    if len(text) > _OF_LISTS.nbytes:
+        raise YamlError(f"is larger than {_OF_LISTS.nbytes >> 20} MiB")
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            _Limits(_OF_LISTS).check(_text_reader().parse(text))
+            return _text_reader().load(text)
+    except (YAMLError, AssertionError, TypeError) as error:
+        raise InvalidYamlError("is not YAML") from error
 
 
 def load_all(text: str | bytes) -> list[Any]:
@@ -37,7 +70,7 @@ def load_all(text: str | bytes) -> list[Any]:
         raise YamlError(f"is larger than {MAX_NBYTES >> 20} MiB; put large code into an image")
     try:
         with warnings.catch_warnings(action="ignore"):  # about an anchor that is used again, which is valid
-            _Limits().check(_reader().parse(text))
+            _Limits(_OF_MANIFESTS).check(_reader().parse(text))
             documents: list[Any] = json.loads(json.dumps(list(_reader().load_all(text)), allow_nan=False))
     except YamlError:
         raise
@@ -65,6 +98,12 @@ def _reader() -> YAML:
     return reader
 
 
+def _text_reader() -> YAML:
+    reader = YAML(typ="base", pure=True)
+    reader.allow_duplicate_keys = True
+    return reader
+
+
 def _place(mark: Any) -> str:
     return f"line {mark.line + 1}, column {mark.column + 1}"
 
@@ -86,7 +125,8 @@ class _Node:
 class _Limits:
     """Checks the YAML parser's events for size, depth and duplicate keys, before any alias is expanded."""
 
-    def __init__(self) -> None:
+    def __init__(self, rules: _Rules) -> None:
+        self._rules = rules
         self._open = [_Node()]
         self._anchors: dict[str, _Node] = {}
 
@@ -95,7 +135,7 @@ class _Limits:
             try:
                 self._take(event)
             except YamlError as error:
-                raise YamlError(f"{_place(event.start_mark)}: {error}") from None
+                raise type(error)(f"{_place(event.start_mark)}: {error}") from None
 
     def _take(self, event: Any) -> None:
         if isinstance(event, events.CollectionStartEvent):
@@ -105,12 +145,13 @@ class _Limits:
         elif isinstance(event, events.CollectionEndEvent):
             self._add(self._open.pop())
         elif isinstance(event, events.ScalarEvent):
-            if not event.style and re.fullmatch(r"[-+]?0[0-9]+", event.value):
+            if self._rules.is_for_kubectl and not event.style and re.fullmatch(r"[-+]?0[0-9]+", event.value):
                 raise YamlError(f"kubectl reads {event.value} as octal; remove the leading zero, or add quotes")
             self._add(_Node(event.anchor, event.value, characters=len(event.value)))
         elif isinstance(event, events.AliasEvent):
             if event.anchor not in self._anchors:
-                raise YamlError(f"the alias *{event.anchor} has no complete anchor before it; add quotes if it is text")
+                cause = f"the alias *{event.anchor} has no complete anchor before it"
+                raise InvalidYamlError(f"{cause}; add quotes if it is text")
             self._add(self._anchors[event.anchor])
 
     def _check_depth(self, depth: int) -> None:
@@ -124,7 +165,7 @@ class _Limits:
         parent = self._open[-1]
         is_key = parent.is_map and parent.children % 2 == 0
         # ruamel.yaml's own check passes over maps with a merge key.
-        if is_key and node.text is not None:
+        if self._rules.is_for_kubectl and is_key and node.text is not None:
             if node.text in parent.keys:
                 raise YamlError(f'the key "{node.text}" is repeated; join both into one')
             parent.keys.add(node.text)
@@ -132,8 +173,10 @@ class _Limits:
         parent.values += node.values
         parent.characters += node.characters
         parent.depth = max(parent.depth, node.depth + 1)
-        if parent.values > MAX_VALUES or parent.characters > MAX_NBYTES:
-            raise YamlError(f"has more than {MAX_VALUES:,} values or {MAX_NBYTES >> 20} MiB, counting each alias anew")
+        rules = self._rules
+        if parent.values > rules.values or parent.characters > rules.nbytes:
+            limits = f"{rules.values:,} values or {rules.nbytes >> 20} MiB"
+            raise YamlError(f"has more than {limits}, counting each alias anew")
 
 
 def dump_all(documents: Iterable[Any]) -> str:

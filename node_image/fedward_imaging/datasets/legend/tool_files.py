@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import csv
 import re
-from collections import Counter
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +10,7 @@ from pathlib import Path
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.legend.declared import BACKGROUND
 from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.parsing.rows import read_rows
 from fedward_protocol.reasons import Reason, RefusedError
 
 NAME_LISTS = ("label_names.txt", "class_names.txt")
@@ -26,8 +25,6 @@ _ROBOFLOW_LIST = "_classes.csv"
 _SNAP_ENDINGS = (".txt", ".label", ".labels")
 _SNAP_LINE = re.compile(r'(\d{1,5})(?:\s+[\d.]+){6}\s+"(.*)".*')
 """A line of ITK-SNAP's list of labels: the value, the colour, three display settings, and the name."""
-_MAX_TEXTS = 16
-"""In a folder with more text files than this, numbered ones belong to cases and are not searched for labels."""
 
 
 def nearest_files(masks: Iterable[Path], files: Iterable[Path], names: Collection[str]) -> dict[Path, Path]:
@@ -80,16 +77,19 @@ def value_lists(masks: Iterable[Path], files: Iterable[Path]) -> dict[Path, dict
     """Find the label lists of ITK-SNAP and Roboflow in or above the masks' folders, and read them.
 
     The result has, for each such file, the label names by their value in the masks.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if Roboflow's list is damaged.
     """
     places = {parent for folder in {mask.parent for mask in masks} for parent in (folder, *folder.parents)}
     near = [path for path in files if path.name.lower().endswith((*_SNAP_ENDINGS, _ROBOFLOW_LIST))]
-    counts = Counter(path.parent for path in near)
     lists = {}
     for path in near:
-        if path.parent in places and (counts[path.parent] <= _MAX_TEXTS or not any(map(str.isdecimal, path.stem))):
-            with suppress(RefusedError, csv.Error):  # nothing shows that it lists labels
-                lines = [line for line in _lines(path).values() if not line.startswith("#")]
-                lists[path] = _roboflow_names(lines) if path.suffix.lower() == ".csv" else _snap_names(lines)
+        if path.parent in places and path.name.lower().endswith(_ROBOFLOW_LIST):
+            lists[path] = _roboflow_names(_without_comments(path))
+        elif path.parent in places:
+            with suppress(RefusedError):  # nothing shows that it lists labels
+                lists[path] = _snap_names(_without_comments(path))
     return {path: names for path, names in lists.items() if names}
 
 
@@ -102,9 +102,15 @@ def _snap_names(lines: list[str]) -> dict[int, str]:
 
 def _roboflow_names(lines: list[str]) -> dict[int, str]:
     header = re.match(r'"?pixel value"?\s*?([,;\t])', lines[0], re.IGNORECASE) if lines else None
-    rows = csv.reader(lines[1:], delimiter=header[1], skipinitialspace=True) if header else ()
+    if not header:
+        return {}
+    rows = [cells for _, cells in read_rows("\n".join(lines[1:]), header[1], checks_quotes=False)]
     names = {int(row[0]): row[1].strip() for row in rows if len(row) > 1 and re.fullmatch(r"\d{1,5}\s*", row[0])}
     return {value: name for value, name in names.items() if value and name}
+
+
+def _without_comments(path: Path) -> list[str]:
+    return [line for line in _lines(path).values() if not line.startswith("#")]
 
 
 def _lines(path: Path) -> dict[int, str]:

@@ -2,31 +2,36 @@
 
 from __future__ import annotations
 
-import csv
 import re
 import unicodedata
-from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
-from itertools import islice
 from pathlib import Path
 
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
 from fedward_protocol.datasets.unopened import why_unopened
+from fedward_protocol.parsing.rows import (
+    DELIMITERS,
+    HEAD_LINES,
+    MAX_TABLE_BYTES,
+    NumberedRow,
+    OpenQuoteError,
+    find_delimiter,
+    find_header,
+    head_of,
+    read_rows,
+)
+from fedward_protocol.parsing.text import readable_text
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.spreadsheets import decode_text, has_stray_quote, plain_cell
+from fedward_protocol.spreadsheets import plain_cell
 
 READABLE_ENDINGS = (".csv", ".tsv", ".xlsx")
-MAX_TABLE_BYTES = 128 << 20
 
 _LABELS = re.compile(r"labels?((\.csv|\.tsv)+(\.txt)?|(\.csv)?\.(xlsx?|ods|numbers))", re.IGNORECASE)
-_LINE = re.compile(r"[^\r\n]+(\r\n?|\n)?|\r\n?|\n")
-_DELIMITERS = ",;\t|"
-_MAX_LINES_ABOVE_HEADER = 30
-_HEAD_BYTES = 1 << 16
+_HEAD_BYTES = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +40,6 @@ class Row:
 
     line: int
     cells: tuple[str, ...]
-
-    @property
-    def filled(self) -> int:
-        return sum(map(bool, self.cells))
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,18 +127,17 @@ def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
     if path.suffix.lower() == ".xlsx":
         return _read_workbook(path, is_known)
     try:
-        text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, decode_text, MAX_TABLE_BYTES)
+        text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, MAX_TABLE_BYTES)
     except RefusedError as refused:
         # The columns show whether the table matters.
         detail = refused.cause.removeprefix(f"{path.name} ")
         raise TableError(path, detail, first_cells(path), refused.remedy) from refused
-    headers = [_best_header(_first_rows(text, delimiter), is_known) for delimiter in _DELIMITERS]
-    candidates = [(*found, delimiter) for found, delimiter in zip(headers, _DELIMITERS, strict=True) if found]
-    if not candidates:
+    delimiter = find_delimiter(text, is_known)
+    header = _header(read_rows(head_of(text), delimiter, checks_quotes=False), is_known)
+    if header is None:
         if len(cells := first_cells(path)) > 1 and text.lstrip().startswith('"'):
             raise TableError(path, "has a first line whose quote hides its columns", cells, "close or remove it")
         raise TableError(path, "has no header with two or more columns", remedy="separate them by commas or semicolons")
-    _, header, delimiter = max(candidates, key=lambda candidate: candidate[0])
     return _parse(path, text, delimiter, header)
 
 
@@ -146,10 +146,10 @@ def first_cells(path: Path) -> list[str]:
     if path.suffix.lower() == ".xlsx" or why_unopened(path):
         return []
     with path.open("rb") as file:
-        head = file.read(_HEAD_BYTES).replace(b"\0", b"").decode(errors="ignore")
+        head = readable_text(file.read(_HEAD_BYTES))
     rows = []
-    for line in head.strip().splitlines()[:_MAX_LINES_ABOVE_HEADER]:
-        cells = re.split(f"[{re.escape(_DELIMITERS)}]", line.replace('"', ""))
+    for line in head.strip().splitlines()[:HEAD_LINES]:
+        cells = re.split(f"[{re.escape(DELIMITERS)}]", line.replace('"', ""))
         rows.append(list(filter(None, map(_cell, cells))))
     for cells in rows:
         if len(cells) > 1:
@@ -173,8 +173,8 @@ def _read_workbook(path: Path, is_known: Callable[[str], bool]) -> Table:
     for sheet in sheets:
         width = max((len(cells) for _, cells in sheet), default=0)
         rows = [_row(line, [*cells, *[""] * (width - len(cells))]) for line, cells in sheet]
-        if found := _best_header(rows[: 2 * _MAX_LINES_ABOVE_HEADER], is_known):
-            (known, *_), header = found
+        if header := _header(((row.line, row.cells) for row in rows[:HEAD_LINES]), is_known):
+            known = sum(map(is_known, header.cells))
             candidates.append((known, header, [row for row in rows if row.line >= header.line]))
     if not candidates:
         raise TableError(path, "has no sheet with a header of two or more columns", remedy="add one above the rows")
@@ -202,60 +202,23 @@ def _table(path: Path, header: Row, found: Sequence[Row], advice: str) -> Table:
     return Table(path, header, tuple(rows))
 
 
-def _best_header(first_rows: Sequence[Row], is_known: Callable[[str], bool]) -> tuple[tuple[int, ...], Row] | None:
-    """Return the row that is most likely a table's header, preceded by its sort key.
-
-    The result is None if no row has two filled cells. The row with the most column names that `is_known` accepts wins.
-    Among equals, the row with the most common number of cells does.
-    """
-    rows = [row for row in first_rows if row.filled > 1]
-    widths = Counter(len(row.cells) for row in rows)
-    ranked = [((sum(map(is_known, row.cells)), widths[len(row.cells)], row.filled, -row.line), row) for row in rows]
-    return max(ranked, key=lambda each: each[0], default=None)
-
-
-def _first_rows(text: str, delimiter: str) -> list[Row]:
-    """Parse the first lines of a CSV text with a candidate `delimiter`, stopping silently at a syntax error."""
-    reader = csv.reader(
-        islice(_lines_of(text), 2 * _MAX_LINES_ABOVE_HEADER), delimiter=delimiter, skipinitialspace=True
-    )
-    rows = []
-    line = 1
-    try:
-        for cells in reader:
-            rows.append(_row(line, cells))
-            line = reader.line_num + 1
-    except csv.Error:
-        pass  # reported when the whole file is read
-    return rows
+def _header(first_rows: Iterable[NumberedRow], is_known: Callable[[str], bool]) -> Row | None:
+    found = find_header(((line, list(map(_cell, cells))) for line, cells in first_rows), is_known)
+    return Row(found[0], tuple(found[1])) if found else None
 
 
 def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
     """Parse the rows of a CSV text, beginning with the row `header`. Raise TableError if its quotes are broken."""
-    # A last line of our own shows whether a quote is still open; the strict reader would also refuse `"a" ,b`.
-    lines = [*_lines_of(text.rstrip("\r\n")), "\n"]
-    reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
-    rows = []
-    line = 1
     clean = cache(_cell)  # most cells of a long table are repetitions
+    rows = []
     try:
-        for cells in reader:
-            # Above the header, such a quote may hide the real header.
-            if has_stray_quote(lines[line - 1 : reader.line_num], delimiter):
-                cause = f"opens a quote in line {line} and never closes it"
-                raise TableError(path, cause, [*header.cells, *first_cells(path)], remedy="close or remove it")
+        # Above the header, an open quote may hide the real header.
+        for line, cells in read_rows(text, delimiter):
             if line >= header.line and any(cells):
                 rows.append(Row(line, tuple(map(clean, cells))))
-            line = reader.line_num + 1
-    except csv.Error:
-        cause = f"cannot be read from line {line} on"
-        raise TableError(path, cause, [*header.cells, *first_cells(path)], remedy="check its quotes") from None
+    except OpenQuoteError as error:
+        raise TableError(path, str(error), [*header.cells, *first_cells(path)], remedy="close or remove it") from None
     return rows
-
-
-def _lines_of(text: str) -> Iterator[str]:
-    """Yield a text's lines with their ends. A StringIO would first copy the text, with four bytes for a character."""
-    return (match[0] for match in _LINE.finditer(text))
 
 
 def _row(line: int, cells: Sequence[str]) -> Row:

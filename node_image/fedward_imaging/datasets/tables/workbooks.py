@@ -11,11 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.json_files import MOST_BYTES
+from fedward_protocol.parsing.rows import MAX_CELLS
 
 MOST_UNPACKED_BYTES = 8 * MOST_BYTES
 """The largest unpacked size of a workbook. Its XML takes about eight times the space of CSV."""
-MAX_CELLS = 20_000_000
-"""The most cells of a workbook. Each row with a value counts as wide as the widest row of its sheet."""
 
 Sheet = list[tuple[int, list[str]]]
 """The rows that are not empty, each with its number."""
@@ -90,6 +89,7 @@ def _rows(sheet: Any, max_cells: int) -> Sheet:
             texts = {cell["column"]: text for cell in cells if (text := _text(cell["value"]))}
             if not texts:
                 continue
+            # A table's rows are filled up to the widest.
             width = max(width, *texts)
             if (len(rows) + 1) * width > max_cells:
                 raise WorkbookError(

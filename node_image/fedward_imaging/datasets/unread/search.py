@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -23,6 +22,7 @@ from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUTS
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
 
@@ -143,7 +143,7 @@ def _further_keys(text: str, followed: Mapping[str, Any]) -> set[str]:
 
     If the text is no JSON object, every word before a colon or an equals sign counts as such a key.
     """
-    with suppress(ValueError, RecursionError):
-        if isinstance(document := json.loads(text), dict):
+    with suppress(JsonError):
+        if isinstance(document := parse_json(text, allows_repeats=True), dict):
             return {key for key, value in document.items() if value != followed.get(key)}
     return set(re.findall(r"""\b(\w+)["']?\s*[:=]""", text))

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import csv
 import gzip
-import json
 import re
 import tomllib
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
@@ -19,10 +17,21 @@ from typing import Any
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
 from fedward_imaging.datasets.splits.lists.wording import plain_split_of, split_of
 from fedward_imaging.datasets.splits.split_names import split_named
+from fedward_imaging.datasets.tables.columns import is_key
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_titled_sheets
 from fedward_protocol.datasets.name_index import without_decimals
 from fedward_protocol.datasets.opt_out_files import TEXTS
-from fedward_protocol.spreadsheets import decode_text, has_stray_quote, plain_cell
+from fedward_protocol.parsing.json_text import JsonError, TooDeepError, parse_json
+from fedward_protocol.parsing.rows import (
+    HEAD_LINES,
+    MAX_CELLS,
+    MAX_TABLE_BYTES,
+    OpenQuoteError,
+    find_delimiter,
+    read_rows,
+)
+from fedward_protocol.parsing.text import readable_text
+from fedward_protocol.spreadsheets import plain_cell
 
 Cells = Sequence[str]
 
@@ -48,10 +57,8 @@ OTHER_ENDINGS = (
 )
 """The endings of the files that may hold a list, but cannot be read."""
 
-_MAX_BYTES = 128 << 20
 _MAX_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
-_FIRST_LINES = 60
 _BULLET = re.compile(r"^\s*([-*•]+|\d+[.)]\s)")
 _FILE_ENDING = re.compile(r"\.[A-Za-z]\w+\W?$")
 _KEY = re.compile(r"""(?:^([ \t-]*)|[{,][ \t]*)["']?(\w[\w -]{0,40}?)["']?[ \t]*(?::(?![\\/])|=)""", re.MULTILINE)
@@ -111,17 +118,14 @@ def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
         if ending in _PICKLES:
             return list(_in_document(read_pickled_lists(text.encode("latin-1"))))
         return _in_text(text, ending)
-    except (WorkbookError, ValueError, RecursionError, csv.Error) as error:
+    except (WorkbookError, ValueError, RecursionError) as error:
         raise UnreadableError from error
 
 
 def read_plain_text(path: Path) -> str:
     """Return the text of a file in any usual encoding, or raise an `UnreadableError`."""
-    content = _content(path)
-    try:
-        return decode_text(content)
-    except UnicodeError:  # a remark in another encoding must not hide the names
-        return content.replace(b"\0", b"").decode(errors="replace")
+    # A remark in another encoding must not hide the names.
+    return readable_text(_content(path))
 
 
 def find_damage(path: Path) -> str:
@@ -141,34 +145,22 @@ def find_damage(path: Path) -> str:
     if bytes(8) in content:
         # No encoding has so many zeros in a row, but an interrupted copy does.
         return "is not plain text to its end"
-    if ending in _TABLES and (line := _line_of_open_quote(read_plain_text(path))):
-        return f"opens a quote in line {line} and never closes it"
-    return ""
+    return _open_quote(readable_text(content)) if ending in _TABLES else ""
 
 
-def _line_of_open_quote(text: str) -> int:
-    """Return the line of a table in which a quote is left open; 0 if there is none."""
-    # A last line of our own shows whether a quote is still open.
-    lines = [*text.splitlines(keepends=True), "\n"]
-    delimiter = _commonest_delimiter(lines)
-    reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
-    parsed = 0
+def _open_quote(text: str) -> str:
     try:
-        for _ in reader:
-            if has_stray_quote(lines[parsed : reader.line_num], delimiter):
-                return parsed + 1
-            parsed = reader.line_num
-    except csv.Error:
-        # The quote has made a cell longer than the parser allows.
-        return parsed + 1
-    return 0
+        list(read_rows(text, find_delimiter(text, is_key)))
+    except OpenQuoteError as error:
+        return str(error)
+    return ""
 
 
 def _content(path: Path) -> bytes:
     ending = format_of(path)
     if ending not in READABLE_ENDINGS:
         raise UnreadableError
-    limit = _MAX_PICKLED_BYTES if ending in _PICKLES else _MAX_BYTES
+    limit = _MAX_PICKLED_BYTES if ending in _PICKLES else MAX_TABLE_BYTES
     try:
         if not path.is_file() or path.stat().st_size > limit:
             raise UnreadableError
@@ -212,20 +204,31 @@ def _in_text(text: str, ending: str) -> list[Block]:
 def _by_parser(text: str, lines: Sequence[str], ending: str) -> list[Block] | None:
     """Return the blocks of JSON, JSON Lines, TOML or YAML, or None if the text is none of these."""
     if text.lstrip().startswith(("{", "[")):
-        with suppress(ValueError):
-            return list(_in_document(json.loads(text)))
-        with suppress(ValueError):
-            return list(_in_document(list(map(json.loads, lines))))
+        with _unless_invalid_json():
+            return list(_in_document(parse_json(text, allows_repeats=True)))
+        with _unless_invalid_json():
+            return list(_in_document([parse_json(line, allows_repeats=True) for line in lines]))
     if ending == ".toml":
         with suppress(tomllib.TOMLDecodeError):
             return list(_in_document(tomllib.loads(text)))
     # Only lists of records need a parser, which would lose repeated keys and headings such as "# test".
     if ending in (".yaml", ".yml") and re.search(r"(?m)^ *- \w+:", text):
-        import yaml  # layouts are imported without the extra "imaging"
+        from fedward_protocol.parsing import yaml_text  # few datasets need it, and its import is slow
 
-        with suppress(yaml.YAMLError):
-            return list(_in_document(yaml.load(text, yaml.BaseLoader)))  # noqa: S506 - it builds texts, and keeps 007
+        with suppress(yaml_text.InvalidYamlError):
+            return list(_in_document(yaml_text.load_texts(text)))
     return None
+
+
+@contextmanager
+def _unless_invalid_json() -> Iterator[None]:
+    """Pass over a mistake in JSON, after which another reading may fit, but not over a limit."""
+    try:
+        yield
+    except TooDeepError:
+        raise
+    except JsonError:
+        pass
 
 
 def _in_document(value: Any, keys: tuple[str, ...] = ()) -> Iterator[Block]:
@@ -313,7 +316,9 @@ def _has_lists(value: Any) -> bool:
 
 def _of_records(keys: tuple[str, ...], records: Sequence[Mapping[str, Any]]) -> Block:
     records = list(map(_with_inner_splits, records))
-    header = list(dict.fromkeys(chain.from_iterable(records[:_FIRST_LINES])))
+    header = list(dict.fromkeys(chain.from_iterable(records)))
+    if len(header) * len(records) > MAX_CELLS:
+        raise UnreadableError
     rows = []
     for record in records:
         rows.append([_text(record.get(key)) for key in header])
@@ -419,20 +424,13 @@ def _rows(lines: Sequence[str], *, is_table: bool) -> Sequence[Cells]:
     return pairs
 
 
-def _split_lines(lines: Sequence[str], *, is_table: bool) -> Iterable[list[str]]:
+def _split_lines(lines: Sequence[str], *, is_table: bool) -> Iterable[Cells]:
     """Split the lines at their commonest delimiter, or at spaces if most lines of a plain text have none."""
-    sample = lines[:_FIRST_LINES]
-    delimiter = _commonest_delimiter(sample)
+    sample = lines[:HEAD_LINES]
+    delimiter = find_delimiter("\n".join(sample), is_key)
     if is_table or 2 * sum(delimiter in line for line in sample) > len(sample):
-        return csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
+        return (cells for _, cells in read_rows("\n".join(lines), delimiter, checks_quotes=False))
     return map(_spaced_cells, lines)
-
-
-def _commonest_delimiter(lines: Sequence[str]) -> str:
-    counts = {}
-    for delimiter in "\t;,|":
-        counts[delimiter] = sum(delimiter in line for line in lines[:_FIRST_LINES])
-    return max(counts, key=counts.__getitem__)
 
 
 def _are_all_names(cells: Sequence[str], rows: Sequence[Cells], first_line: str) -> bool:
@@ -447,7 +445,7 @@ def _are_all_names(cells: Sequence[str], rows: Sequence[Cells], first_line: str)
 
 def _has_line_for_each_split(rows: Sequence[Cells]) -> bool:
     """Return whether each row starts with another split, followed by its names, as "test,P01,P02" does."""
-    words = {row[0] for row in rows[:_FIRST_LINES] if _is_word_for_split(row[0])}
+    words = {row[0] for row in rows[:HEAD_LINES] if _is_word_for_split(row[0])}
     if len(words) != len(rows):
         return False
     return all(_are_alike(row[1:]) for row in rows)
