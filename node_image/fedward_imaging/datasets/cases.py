@@ -243,6 +243,7 @@ class Folder:
         label_values: the labels to segment with their values in a written label map, in painting order.
         overlapping: whether a voxel can have several labels. For masks, only a scan's `legend` shows if one does.
         missing_is_empty: the site declares that a missing mask or segment means that the label is absent.
+        stray_masks: the paths within the dataset of the masks that are named after no scan.
         test_cases: the scans without labels that dataset.json lists for testing; they are never read.
         root: the dataset's folder.
         description: the path of dataset.json, if there is one.
@@ -280,6 +281,7 @@ class Folder:
     label_values: Mapping[str, int] = field(default_factory=dict)
     overlapping: bool = False
     missing_is_empty: bool = False
+    stray_masks: tuple[str, ...] = ()
     test_cases: tuple[Case, ...] = ()
     root: Path | None = None
     description: Path | None = None

@@ -18,7 +18,7 @@ from fedward_imaging.datasets.discovery.masks import has_named_segments
 from fedward_imaging.datasets.legend.declared import declaration_of
 from fedward_imaging.datasets.opened import Dataset
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.refusals import OnlyClassesError, UndescribedError, at_site, setting
+from fedward_imaging.datasets.refusals import OnlyClassesError, StrayMaskError, UndescribedError, at_site, setting
 from fedward_imaging.datasets.regions import BRATS_REGIONS, check_labels
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.columns import ColumnMissingError, meanings
@@ -84,7 +84,7 @@ def _unopened(root: Path, refused: RefusedError, data: Data) -> Iterator[Mismatc
         targets = _names(list(data.wanted_classes or ()))
         advice = [f"{at_site(refused).cause}.", f"Give the column that name. The model predicts {targets}."]
         yield Mismatch(refused.reason, refused.cause, advice)
-    elif refused.reason is Reason.LABEL_MISSING:
+    elif refused.reason is Reason.LABEL_MISSING and not isinstance(refused, StrayMaskError):
         yield Mismatch(refused.reason, refused.cause, [_WITHOUT_LABELS])
 
 

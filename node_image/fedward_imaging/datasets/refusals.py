@@ -134,3 +134,7 @@ def competing(cause: str, settings: Iterable[str]) -> ExplainedError:
     remedy = "run `fedward data check` at the site for the line of dataset.json that decides"
     lines = listed(settings, separator=", or ")
     return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, f"choose in dataset.json with {lines}")
+
+
+class StrayMaskError(ExplainedError):
+    """A mask is named after no scan, although scans without a mask count as healthy."""

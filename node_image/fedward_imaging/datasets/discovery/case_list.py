@@ -28,6 +28,7 @@ class CaseList:
         tables: the tables that list the cases.
         telling_columns: the unused table columns whose values differ between rows that give masks of the same scan.
             They may name a label or an observer.
+        stray_masks: as in `Folder`.
     """
 
     cases: tuple[Case, ...]
@@ -37,6 +38,7 @@ class CaseList:
     unused: Mapping[Path, Unused] = field(default_factory=dict)
     tables: tuple[Path, ...] = ()
     telling_columns: tuple[str, ...] = ()
+    stray_masks: tuple[str, ...] = ()
 
     def as_folder(self, layout: str, root: Path) -> Folder:
         """Return a `Folder`, the description of a dataset, with these cases and without label names or values."""
@@ -49,6 +51,7 @@ class CaseList:
             notices=self.notices,
             unused=self.unused,
             case_tables=self.tables,
+            stray_masks=self.stray_masks,
         )
         return folder.with_source("cases", self.source) if self.source else folder
 
@@ -131,10 +134,10 @@ def channel_of(text: str, description: Description) -> str:
     return plain_channel(text) if text else ""
 
 
-def stray_mask_notices(base: Path, masks: Sequence[Path]) -> tuple[Notice, ...]:
+def stray_mask_notices(masks: Sequence[str]) -> tuple[Notice, ...]:
     """Warn about masks that belong to no scan."""
     return notice_about(
-        [relative_path(base, path) for path in masks],
+        masks,
         NoticeCode.FILES_UNUSED,
         "masks are named after no scan",
         "Add their scans, or correct their names.",

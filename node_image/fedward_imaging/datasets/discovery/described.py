@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -72,17 +73,20 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
             fitting = _in_same_split(list(owners[key].values()), path, paths, description)
             _add_mask(_only_owner(fitting, path, paths), path, reading, paths)
         else:
-            strays.append(path)
+            strays.append(paths[path])
     found = list_cases(entries, description, DESCRIPTION)
     others = {path: text for path, text in paths.items() if path not in scans and path not in masks}
+    missed = _missed_masks(others.values(), [paths[path] for path in masks], description)
     notices = (
         *found.notices,
-        *stray_mask_notices(description.folder, strays),
-        *_missed_mask_notices(others.values(), [paths[path] for path in masks], description),
+        *stray_mask_notices(strays),
+        *_missed_mask_notices(missed),
         *_unknown_split_notices(others.values(), description),
         *_unclear_patient_notices({paths[path]: fit for path, fit in scans.items()}, drawn, description),
     )
-    return replace(found, notices=notices, unused=dict.fromkeys(others, Unused.NO_PATTERN))
+    unused = dict.fromkeys(others, Unused.NO_PATTERN)
+    copies = _renamed_masks(others.values(), description)
+    return replace(found, notices=notices, unused=unused, stray_masks=(*strays, *missed, *copies))
 
 
 def without_unlabelled_splits(found: CaseList) -> CaseList:
@@ -217,10 +221,18 @@ def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, st
     entry.masks.append((reading.get(LABEL, ""), mask))
 
 
-def _missed_mask_notices(
-    others: Collection[str], masks: Collection[str], description: Description
-) -> tuple[Notice, ...]:
-    """Warn about unused files that differ from the pattern "maskPath" only in their ending or letter case.
+def _renamed_masks(others: Collection[str], description: Description) -> list[str]:
+    """Return the unused files that would fit "maskPath" without the " (1)" that a second download adds to a name."""
+    originals = {text: re.sub(r" ?\(\d+\)(?=\.[^/]*$)", "", text) for text in others}
+    return [
+        text
+        for text, original in originals.items()
+        if original != text and any(pattern.readings(original) for pattern in description.mask_paths)
+    ]
+
+
+def _missed_masks(others: Collection[str], masks: Collection[str], description: Description) -> list[str]:
+    """Return the unused files that differ from the pattern "maskPath" only in their ending or letter case.
 
     They are probably masks, and without them their scans may count as healthy.
     """
@@ -230,8 +242,12 @@ def _missed_mask_notices(
         fits = any(each.readings(text) for each in (*description.scan_paths, *description.mask_paths))
         return not fits and any(each.nearly_fits(text) for each in description.mask_paths)
 
+    return [text for text in others if stem_of(text) not in stems and is_missed(text)]
+
+
+def _missed_mask_notices(missed: Sequence[str]) -> tuple[Notice, ...]:
     return notice_about(
-        [text for text in others if stem_of(text) not in stems and is_missed(text)],
+        missed,
         NoticeCode.FILES_UNUSED,
         'files are left out, because they differ from "maskPath" in their extension or letter case',
         "If they are masks, end the pattern with .* for any extension, or give a list of patterns.",

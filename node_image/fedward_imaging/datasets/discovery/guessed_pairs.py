@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, Case, Unused, Volume, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Unused, Volume, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.discovery import rivals
 from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_notices, with_mask_files
@@ -31,12 +31,14 @@ from fedward_imaging.datasets.discovery.unlabelled import (
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.splits.split_names import folder_split
-from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, mentions, path_words
+from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
+from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, mentions, path_words, relative_path
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.notices import NoticeCode
 
 _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
+_UNLABELLED = re.compile(r"un(labell?ed|annotated)", re.IGNORECASE)
 
 _Match = Callable[[Path, Sequence[Path], Sequence[Path]], Partners]
 
@@ -91,6 +93,8 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
         raise UndescribedError(cause, lambda: suggestions.for_scans(kinds))
     drawn = pairing.drawn
     labelled = _beside_labelled(root, pairing.scans, drawn)
+    if description.missing_is_empty:
+        labelled |= _healthy(root, pairing.scans, drawn)
     cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
     others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
     tests = {
@@ -102,8 +106,9 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
         "images have no mask, so they are left out",
         'If they are cases, name their masks after them, or give "scanPath" and "maskPath" in dataset.json.',
     )
-    notices += stray_mask_notices(root, [path for path in pairing.masks if path not in pairing.partners])
-    return CaseList(tuple(cases), pairing.channels, notices=notices, unused=tests)
+    strays = tuple(relative_path(root, path) for path in pairing.masks if path not in pairing.partners)
+    notices += stray_mask_notices(strays)
+    return CaseList(tuple(cases), pairing.channels, notices=notices, unused=tests, stray_masks=strays)
 
 
 def pair_known_masks(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> list[Link]:
@@ -212,6 +217,25 @@ def _beside_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequ
     positions = {scan.files[0]: index for index, scan in enumerate(scans)}
     kinds = [[positions[path] for path in kind] for kind in kinds_of(root, list(positions))]
     return {index for kind in kinds if not drawn.keys().isdisjoint(kind) for index in kind}
+
+
+def _healthy(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
+    """Return the indices of the scans that count as cases, in any folder, if a scan without a mask is healthy."""
+    places = [folders_of(root, scan.files[0]) for scan in scans]
+    are_pictures = [ending_of(scan.files[0].name) in PICTURES for scan in scans]
+    drawn_forms = {(are_pictures[index], bool(places[index])) for index in drawn}
+    # A split without any mask is that of a challenge, and does not consist of healthy patients.
+    withheld = {TEST, VALIDATION} - {folder_split(places[index]) for index in drawn}
+    unfit = {name for name in set().union(*places) if _UNLABELLED.search(name) or is_named_for_exclusions(name)}
+    healthy = set()
+    for index, folders in enumerate(places):
+        if folder_split(folders) in withheld or unfit.intersection(folders):
+            continue
+        if not {(are_pictures[index], bool(folders)), (are_pictures[index], False)} & drawn_forms:
+            # This is a preview among volumes, or a figure beside the folders of the scans.
+            continue
+        healthy.add(index)
+    return healthy
 
 
 def _refuse_task_numbers(images: Sequence[Path], pairing: _Pairing | None) -> None:

@@ -1,4 +1,4 @@
-"""Take a dataset without any mask for a cohort of healthy patients only if its masks cannot have been overlooked."""
+"""Take scans without a mask for healthy only if their masks cannot have been overlooked."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ from pathlib import Path
 from fedward_imaging.datasets.annotation_files import describe_annotations, describe_unread
 from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
+from fedward_imaging.datasets.refusals import StrayMaskError
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.reasons import Reason
+from fedward_protocol.text import listed
 
 _DOCUMENTS = (".csv", ".tsv", ".xlsx", ".json", ".md", ".txt")
 """The endings of files such as labels.csv, whose names do not make them masks."""
@@ -27,7 +29,15 @@ _UNUSED = (
 
 
 def without_doubtful_health(root: Path, folder: Folder, files: Sequence[Path]) -> Folder:
-    """Mark the cases as unusable if none has a mask, and the dataset may hold masks that were not read."""
+    """Mark the cases as unusable if none has a mask, and the dataset may hold masks that were not read.
+
+    Raises:
+        RefusedError: LABEL_MISSING if some scans count as healthy, although a mask is named after no scan.
+    """
+    if folder.stray_masks and any(case.is_blank for case in folder.cases):
+        cause = 'a mask is named after no scan, so "missingMasks" may count an ill patient as healthy'
+        remedy = "name each mask after its scan, or move it out of the dataset"
+        raise StrayMaskError(Reason.LABEL_MISSING, cause, f"{cause}: {listed(folder.stray_masks)}", remedy)
     has_masks = any(case.label or case.masks for case in folder.cases)
     if has_masks or not any(case.is_blank for case in folder.cases):
         return folder

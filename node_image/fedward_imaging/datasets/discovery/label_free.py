@@ -19,11 +19,10 @@ from fedward_imaging.datasets.splits.proposals import resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_without_labels
 from fedward_imaging.datasets.tables.table_search import find_tables
-from fedward_imaging.datasets.unread.suspects import Kind, suspect_of
+from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
-from fedward_protocol.datasets.opt_out_files import SIMILAR
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -109,7 +108,7 @@ def _with_declarations_of(shown: Case, case: Case) -> Case:
 def _without_excluded_folders(root: Path, folder: Folder) -> Folder:
     """Leave out the scans in folders such as withdrawn/, which are named like a list of exclusions or opt-outs."""
     places = {name for case in folder.cases for path in case.image_files for name in folders_of(root, path)}
-    excluding = set(filter(_is_named_for_exclusions, places))
+    excluding = set(filter(is_named_for_exclusions, places))
     kept = []
     left_out = []
     for case in folder.cases:
@@ -130,13 +129,6 @@ def _without_excluded_folders(root: Path, folder: Folder) -> Folder:
     )
     unused = {**folder.unused, **{path: Unused.EXCLUDED for case in left_out for path in case.image_files}}
     return replace(folder, cases=tuple(kept), unused=unused, notices=folder.notices + notices)
-
-
-def _is_named_for_exclusions(name: str) -> bool:
-    suspect = suspect_of(Path(name))
-    if suspect and suspect.kind is Kind.EXCLUSIONS and suspect.is_certain:
-        return True
-    return bool(SIMILAR.search(name))
 
 
 def _without_unpaired_masks(root: Path, folder: Folder) -> Folder:

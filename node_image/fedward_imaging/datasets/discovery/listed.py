@@ -114,7 +114,8 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     )
     layout = "nnunet" if "channel_names" in document else "decathlon"
     channels = tuple(description.channels.values())
-    return Folder(layout, tuple(cases), channels, _labels(description), test_cases=test_cases, notices=notices)
+    folder = Folder(layout, tuple(cases), channels, _labels(description), test_cases=test_cases, notices=notices)
+    return replace(folder, stray_masks=_stray_masks(files, cases))
 
 
 def files_elsewhere(description: Description, paths: Sequence[Path]) -> list[Path]:
@@ -370,6 +371,21 @@ def _reader_notices(document: dict[str, Any]) -> list[Notice]:
     )
     remedy = "If that reader changes values or axes, convert the files with it. Then remove the field."
     return [Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy)]
+
+
+def _stray_masks(files: _Files, cases: Sequence[Case]) -> tuple[str, ...]:
+    """Return the unused masks in folders such as labelsTr whose scan is missing, and not merely unlisted."""
+    used = {path for case in cases for path in case.files}
+    strays = []
+    for stem, group in files.by_stem.items():
+        if not re.match(r"labels(Tr|Ts|Va)/", stem) or not used.isdisjoint(group):
+            continue
+        scan = stem.replace("labels", "images", 1)
+        # A case may have a folder with a mask for each structure.
+        scans = (scan, scan.rpartition("/")[0])
+        if not any(name in files.by_stem or f"{name}_0000" in files.by_stem for name in scans):
+            strays.append(stem)
+    return tuple(strays)
 
 
 def _unused_notices(files: _Files, cases: list[Case]) -> tuple[Notice, ...]:

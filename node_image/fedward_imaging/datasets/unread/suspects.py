@@ -9,6 +9,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from fedward_imaging.datasets.words import folder_words, pieces_of
+from fedward_protocol.datasets.opt_out_files import SIMILAR
 
 _EXCLUSION = re.compile(
     r"\b(exclu(de[ds]?|sions?)|ignored?|skip(ped)?|omit(ted)?|(black|block|deny) ?list(ed)?|set ?aside|do ?not ?use"
@@ -49,3 +50,11 @@ def suspect_of(path: Path) -> Suspect | None:
         # MONAI's dataset_0.json is one of several lists of cases.
         return Suspect(path, Kind.DESCRIPTION, is_certain=not path.stem[-1].isdecimal())
     return Suspect(path, Kind.DESCRIPTION, is_certain=False) if _DESCRIPTION.search(name) else None
+
+
+def is_named_for_exclusions(folder: str) -> bool:
+    """Return whether a folder is named like a list of exclusions or opt-outs, as withdrawn/ is."""
+    suspect = suspect_of(Path(folder))
+    if suspect and suspect.kind is Kind.EXCLUSIONS and suspect.is_certain:
+        return True
+    return bool(SIMILAR.search(folder))

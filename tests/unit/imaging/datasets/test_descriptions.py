@@ -270,8 +270,11 @@ def test_a_key_that_resembles_ours_is_a_misspelling_only_in_a_description(tmp_pa
 def test_a_mask_that_narrowly_misses_its_pattern_does_not_silently_make_a_scan_healthy(tmp_path):
     for number, mask in enumerate(["{n}_roi.png|{n}_roi.gif|{n}_bob.png", "{n}_roi.tif", "{n}_ROI.png", ""], 10):
         lay_out(tmp_path, "x/{n}.png", mask, [number])
-    declare(tmp_path, scanPath="x/{case}.png", maskPath="{case}_roi.png", missingMasks="empty")
+    declare(tmp_path, scanPath="x/{case}.png", maskPath="{case}_roi.png")
     assert warnings_of(tmp_path)["FilesUnused"].cases == ("11_roi.tif", "12_ROI.png")
+    declare(tmp_path, missingMasks="empty")
+    with pytest.raises(RefusedError, match="named after no scan"):
+        find_cases(tmp_path)
 
 
 def test_a_table_that_gives_two_cases_one_mask_gets_a_warning(tmp_path):
