@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
+from fedward_imaging.datasets.patient_patterns import PatientPatternError, check_pattern
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.plan import Data
 
@@ -42,11 +42,12 @@ def data_section(
     if layout == "files":
         raise InputError("--format files: only its training program can read such a dataset; choose another format")
     try:
-        re.compile(patient_pattern or "")
+        if patient_pattern:
+            check_pattern(patient_pattern)
         fields = {"dataset": "local", "format": layout, "patientPattern": patient_pattern, "lesion": lesion}
         return Data.model_validate(fields | {"classLevel": class_level})
-    except re.error as error:
-        raise InputError(f"--patient-pattern is not a valid regular expression: {error}") from None
+    except PatientPatternError as error:
+        raise InputError(f"--patient-pattern {error}") from None
     except ValidationError as error:
         first = error.errors()[0]
         options = {"format": "--format", "lesion": "--lesion", "classLevel": "--class-level"}

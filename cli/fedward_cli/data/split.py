@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -22,6 +21,7 @@ from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice
 from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
+from fedward_imaging.datasets.patient_patterns import find_patient
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.subgroups import column_values
@@ -35,6 +35,7 @@ from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
 
+_MAX_SITES = 10_000
 _MIN_SKEW = 1e-6
 _MAX_SKEW = 1e6
 ANY_TEST_FRACTION = 0.2
@@ -133,7 +134,7 @@ def split_dataset(
         dataset = _open_with_test_cases(source, Selection.for_check(data, targets=wanted_targets(targets)))
         folder = dataset.folder
         classes, notices = _classes(source, folder, layout)
-        if patient_pattern and not any(re.search(patient_pattern, normal_name(case.name)) for case in folder.cases):
+        if patient_pattern and not any(find_patient(patient_pattern, normal_name(case.name)) for case in folder.cases):
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
         # Without --target, every column of a table that could hold classes is a target, also that of the centre.
         own_targets = tuple(name for name in folder.targets if targets or skew or not _is_same(name, by))
@@ -249,8 +250,8 @@ def _check_differences(by: str | None, skew: float | None, *, has_sizes: bool) -
 
 
 def _check_numbers(sites: int, shares: Sequence[float] | None, test: float) -> None:
-    if sites < 1:
-        raise InputError("--sites must be at least 1")
+    if not 1 <= sites <= _MAX_SITES:
+        raise InputError(f"--sites must be at least 1 and at most {_MAX_SITES:,}")
     if shares is not None and len(shares) != sites:
         raise InputError(f"--shares has {len(shares)} numbers for {sites} sites; give one for each site")
     if shares is not None and not (min(shares) > 0 and math.isfinite(sum(shares))):

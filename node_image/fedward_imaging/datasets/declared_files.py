@@ -8,6 +8,7 @@ discarded.
     a list of excluded cases, such as exclude.txt        is refused if it cannot be opened or read to its end
     a workbook of consent, such as consent.xlsx          likewise, and also if a row does not give consent
     a list of a split, such as test.txt                  likewise, but not by a job whose split is already fixed
+    a table that may have patients or splits             is refused if it exceeds a limit
     any other table or list                              gets a warning if it cannot be opened
 
 A dangling link cannot be opened, and neither can the pointer that Git LFS or git-annex leaves in a file's place.
@@ -26,16 +27,16 @@ from typing import Any
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Folder, Notice
 from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys, read_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
+from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.files import walk_with_lost
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.lists import wording
 from fedward_imaging.datasets.splits.lists.contents import READABLE_ENDINGS, find_damage, format_of, title_of
-from fedward_imaging.datasets.splits.lists.search import documents_among
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import read_label_table
 from fedward_imaging.datasets.tables.table import TableError, first_cells, is_table
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables
-from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
+from fedward_imaging.datasets.tables.workbooks import LargeWorkbookError, WorkbookError, read_sheets
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of, without_ending
@@ -302,6 +303,7 @@ def _with_unopened_lists(
             _check_consent(path)
         cause = why_unopened(path)
         if not cause:
+            _check_size(path)
             if is_table(path) and path.stat().st_size > MAX_TABLE_BYTES:
                 unopened.append((path, f"is larger than the limit of {MAX_TABLE_BYTES >> 20} MiB"))
             continue
@@ -314,6 +316,22 @@ def _with_unopened_lists(
         else:
             unopened.append((path, cause))
     return replace(found, unopened=tuple(unopened))
+
+
+def _check_size(path: Path) -> None:
+    """Refuse a table that is too large to read, unless its header shows that it has neither patients nor splits."""
+    remedy = "or move it out of the dataset"
+    if path.suffix.lower() == ".xlsx":
+        try:
+            read_sheets(path)
+        except LargeWorkbookError as error:
+            raise TableError(path, error.cause, remedy=f"{error.remedy}, {remedy}") from None
+        except WorkbookError:
+            # The search that needs it reports the damage.
+            return
+    elif is_table(path) and path.stat().st_size > MAX_TABLE_BYTES and not _has_other_purpose(path, first_cells(path)):
+        cause = f"is larger than the limit of {MAX_TABLE_BYTES >> 20} MiB"
+        raise TableError(path, cause, remedy=f"remove its long columns, {remedy}")
 
 
 def _lists_among(root: Path, files: Sequence[Path]) -> list[Path]:

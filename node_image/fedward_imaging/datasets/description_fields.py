@@ -24,6 +24,7 @@ from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.legend.declared import read_declared
 from fedward_imaging.datasets.names import distinct_channels, normal_name, plain_channel
 from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PathPattern, PatternError
+from fedward_imaging.datasets.patient_patterns import PatientPatternError, check_pattern
 from fedward_imaging.io.formats import ENDINGS
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
@@ -226,11 +227,14 @@ def _patients(declared: Any) -> dict[str, str]:
 
 
 def _pattern(declared: Any) -> str:
+    form = 'a regular expression, such as "^(P[0-9]+)"'
+    if not isinstance(declared, str):
+        raise _wrong_form(form)
     try:
-        re.compile(declared)
-    except (re.error, TypeError, OverflowError, RecursionError) as error:
-        raise _wrong_form('a regular expression, such as "^(P[0-9]+)"') from error
-    return str(declared)
+        check_pattern(declared)
+    except PatientPatternError as error:
+        raise _wrong_form(f"{form}, without lookahead, lookbehind or backreferences") from error
+    return declared
 
 
 _Text = Annotated[StrictStr, Field(pattern=r"\S")]

@@ -98,12 +98,16 @@ def _read_head(path: Path) -> str:
     """Return a table's text at least to the end of the lines among which its header lies."""
     with path.open("rb") as file:
         content = file.read(_HEAD_NBYTES)
-        while content.count(b"\n") < HEAD_LINES and len(content) < MAX_TABLE_BYTES:
-            more = file.read(len(content))
-            if not more:
-                break
+        while not _has_whole_head(content) and (more := file.read(len(content))):
             content += more
     return readable_text(content)
+
+
+def _has_whole_head(content: bytes) -> bool:
+    # No encoding has so many zeros in a row, but an interrupted copy does.
+    if len(content) >= MAX_TABLE_BYTES or bytes(8) in content:
+        return True
+    return max(content.count(b"\n"), content.count(b"\r")) >= HEAD_LINES
 
 
 def _rows_before_damage(text: str) -> tuple[list[NumberedRow], str]:

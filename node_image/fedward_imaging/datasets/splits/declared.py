@@ -24,10 +24,11 @@ from fedward_imaging.datasets.cases import (
     notice_about,
 )
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, VALIDATION_KEYS, Description, invalid
+from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.lists.listings import LEFT_OUT
-from fedward_imaging.datasets.splits.lists.search import HELD_OUT, Doubt, Source, documents_among, find_sources
+from fedward_imaging.datasets.splits.lists.search import HELD_OUT, Doubt, Source, find_sources
 from fedward_imaging.datasets.splits.lists.wording import NOT_TEST
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables

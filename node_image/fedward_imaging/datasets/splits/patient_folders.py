@@ -19,7 +19,7 @@ _MIN_NAMED = 6
 """The fewest folders without numbers that can be patients. Fewer are more likely classes or centres."""
 _FEW_SCANS = 20
 _MAX_SCANS = 1000
-"""The highest mean number of scans in a patient's folder. With few folders, `_FEW_SCANS` applies."""
+"""Folders with more scans on average may as well be portions of a dataset. With few folders, `_FEW_SCANS` applies."""
 _PART = re.compile("part|batch|chunk")
 _PATIENT = re.compile(r"(p|pt|pat|patient|sub|subj|subject|participant|case)[\W_]*\d.*", re.IGNORECASE)
 _SUBJECT = re.compile(r"sub-[a-z\d]+|(patient|subject|participant)[\W_]*\d+", re.IGNORECASE)
@@ -63,6 +63,25 @@ def are_surely_patients(members: Sequence[tuple[Case, str]]) -> bool:
     names = {name for _, name in members}
     are_repeated = all(name in case.files[0].name for case, name in members)
     return len(names) >= min(MANY_PATIENTS, len(members)) or are_named_patients(names) or are_repeated
+
+
+def may_be_portions(root: Path, members: Sequence[tuple[Case, str]]) -> bool:
+    """Return whether folders hold so many scans that each may hold many patients, and nothing rules that out.
+
+    `members` pairs cases with the names of their folders. A patient's tiles are as many.
+    """
+    count = len({name for _, name in members})
+    if not _are_large(count, len(members) / count):
+        return False
+    if not are_surely_patients(members):
+        return True
+    # In p10/p10000032/ the inner folder is the patient, and in P01/slide_1/ the outer one.
+    inner = _patient_counts(root, [case for case, _ in members], may_be_named=False)
+    return any(other > count for other in inner.values())
+
+
+def _are_large(folders: int, mean_scans: float) -> bool:
+    return mean_scans > (_MAX_SCANS if folders >= MANY_PATIENTS else _FEW_SCANS)
 
 
 def hold_several_subjects(root: Path, cases: Sequence[Case], names: Sequence[str | None]) -> bool:
@@ -159,8 +178,10 @@ def _count_patients(places: Sequence[Words], *, may_be_named: bool) -> int:
     if len(set(map(split_within, names)) - {None}) == len(names):
         return 0  # such as Task1_Training and Task1_Test
     are_numbered = sum(bool(re.search(r"\d", name)) for name in names) >= 0.8 * len(names)
-    are_named = may_be_named and len(names) >= _MIN_NAMED
+    is_large = _are_large(len(names), len(places) / max(len(sizes), 1))
+    if is_large and not are_named_patients(names) and all(map(_PLACE.fullmatch, names)):
+        return 0  # such as site1 and site2; small ones are refused as ambiguous
+    are_named = may_be_named and len(names) >= _MIN_NAMED and not is_large
     are_distinct = len(names) >= 0.8 * len(sizes)
-    most_scans = _MAX_SCANS if len(names) >= MANY_PATIENTS else _FEW_SCANS
-    are_groups = len(names) >= _MIN_PATIENTS and len(sizes) < len(places) <= most_scans * len(sizes)
+    are_groups = len(names) >= _MIN_PATIENTS and len(sizes) < len(places)
     return len(names) if (are_numbered or are_named) and are_distinct and are_groups and not are_parts(names) else 0

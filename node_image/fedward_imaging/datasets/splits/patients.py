@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_imaging.datasets.patient_patterns import PatientPatternError, find_patient
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.patient_folders import is_class_of, joining_level
 from fedward_imaging.datasets.splits.visits import pattern_of_visits, suspected_visits
@@ -53,12 +54,14 @@ def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
     same patient from their names. Letter case and spaces are ignored. A pattern never divides what the names of
     BraTS, BIDS or Roboflow group.
     """
-    of_layout = _group(cases, _BRATS_OR_BIDS, [_original(case.name) for case in cases])
-    return _join(_group(cases, pattern, of_layout), of_layout) if pattern else of_layout
+    names = [case.name for case in cases]
+    of_layout = _group(cases, [_match(_BRATS_OR_BIDS, name) for name in names], list(map(_original, names)))
+    if not pattern:
+        return of_layout
+    return _join(_group(cases, [match_given(pattern, name) for name in names], of_layout), of_layout)
 
 
-def _group(cases: Sequence[Case], pattern: str, defaults: Sequence[str]) -> list[str]:
-    matched = [_match(pattern, case.name) for case in cases]
+def _group(cases: Sequence[Case], matched: Sequence[str | None], defaults: Sequence[str]) -> list[str]:
     named = [case.patient or match for case, match in zip(cases, matched, strict=True)]
     patients = [name or default for name, default in zip(named, defaults, strict=True)]
     for links in (matched, named):
@@ -76,7 +79,12 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
     pattern = description.patient_pattern
     names = CaseNames(case.name for case in cases)
     listed = {names.resolve(name): patient for name, patient in description.patients.items()}
-    found = [listed.get(normal_name(case.name)) or (_match(pattern, case.name) if pattern else None) for case in cases]
+    found = []
+    for case in cases:
+        patient = listed.get(normal_name(case.name))
+        if pattern and not patient:
+            patient = match_given(pattern, case.name, f'"patientPattern" in {DESCRIPTION}')
+        found.append(patient)
     if (pattern or listed) and not description.patient_level and not any(found[: len(folder.cases)]):
         raise invalid('has "patients" or a "patientPattern" that fit no case', "use the names of cases, without folder")
     return found
@@ -95,13 +103,13 @@ def has_declared_patient(case: Case, folder: Folder, data: Data) -> bool:
 
 
 def _is_named(case: Case, pattern: str | None) -> bool:
-    return bool(case.patient or _match(_BRATS_OR_BIDS, case.name) or (pattern and _match(pattern, case.name)))
+    return bool(case.patient or _match(_BRATS_OR_BIDS, case.name) or (pattern and match_given(pattern, case.name)))
 
 
 def patient_sources(folder: Folder, data: Data) -> list[str]:
     """Return the names of the sources, such as dataset.json, that declare a dataset's patients; [] if none does."""
     sources = [folder.sources["patients"]] if "patients" in folder.sources else []
-    if data.patient_pattern and any(_match(data.patient_pattern, case.name) for case in folder.cases):
+    if data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in folder.cases):
         sources.append("data.patientPattern")
     if any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
         sources.append("the BraTS or BIDS names")
@@ -241,16 +249,22 @@ def _original(name: str) -> str:
 
 
 def _match(pattern: str, name: str) -> str | None:
-    try:
-        match = re.search(pattern, normal_name(name))
-    except (re.error, OverflowError) as error:
-        raise RefusedError(
-            Reason.MALFORMED, f"data.patientPattern is not a valid regular expression: {error}"
-        ) from error
-    if match is None:
-        return None
+    """Match one of Fedward's own patterns."""
+    match = re.search(pattern, normal_name(name))
     # Of alternatives, only one group takes part.
-    return next((group for group in match.groups() if group is not None), match[0]) or None
+    return next(filter(None, match.groups())) if match else None
+
+
+def match_given(pattern: str, name: str, field: str = "data.patientPattern") -> str | None:
+    """Return the patient that a user's pattern finds in a case's name.
+
+    Raises:
+        RefusedError: MALFORMED if the pattern, which the user has given in `field`, cannot be used.
+    """
+    try:
+        return find_patient(pattern, normal_name(name))
+    except PatientPatternError as error:
+        raise RefusedError(Reason.MALFORMED, f"{field} {error}") from None
 
 
 def _join(patients: list[str], links: Sequence[str | None]) -> list[str]:

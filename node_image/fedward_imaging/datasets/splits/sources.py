@@ -78,7 +78,7 @@ def settle(
         files: the dataset's files, if the caller has listed them.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if those folders may as well be years or centres.
+        RefusedError: DATASET_FORMAT_UNKNOWN if those folders may as well be years, centres or portions.
     """
     root = folder.root
     assert root is not None
@@ -147,18 +147,22 @@ def _folder_patients(
     proposals = _patients(Rank.FOLDER, f"the folders of level {level}", folder.cases, names)
     distinct = {name for _, name in members}
     are_collections = patient_folders.are_collections(distinct)
-    if not are_collections and patient_folders.are_surely_patients(members):
+    may_be_portions = patient_folders.may_be_portions(folder.root, members)
+    if not (are_collections or may_be_portions) and patient_folders.are_surely_patients(members):
         return proposals, ()
     if is_given:
         return [], ()
+    choices = [
+        f"{setting('patientFolder', 0)} if no folder is a patient",
+        f"{setting('patientFolder', level)} if {name} is one",
+    ]
     # Trials number their patients from 2001 too, and many folders give a sound split whatever they are.
     if are_collections and len(distinct) < patient_folders.MANY_PATIENTS:
-        cause = "folders that are named like years or centres may hold one patient each, or many"
-        choices = [
-            f"{setting('patientFolder', 0)} if no folder is a patient",
-            f"{setting('patientFolder', level)} if {name} is one",
-        ]
-        raise competing(cause, choices)
+        raise competing("folders that are named like years or centres may hold one patient each, or many", choices)
+    if may_be_portions:
+        if len(folders) > level:
+            choices.append(f"{setting('patientFolder', level + 1)} if {folders[level]} is one")
+        raise competing("numbered folders with many scans may hold one patient each, or many", choices)
     return proposals, notice_about(
         [case.name for case, _ in members],
         NoticeCode.PATIENT_UNKNOWN,

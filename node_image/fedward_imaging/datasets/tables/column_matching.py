@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache, cached_property, partial
+from itertools import chain
 
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.tables import scan_facts
@@ -251,7 +252,7 @@ class Column:
                 return frozenset({written_class(group.facts[scan].series_number)})
             return frozenset(number for word, number in group.numbers[scan] if is_label(word))
 
-        return self._compare(aspect, lambda _, cell: numbers_in(cell), of_scan)
+        return self._compare(aspect, _numbers_meant, of_scan)
 
     def by_each_number(self, aspect: Aspect) -> Iterator[Match]:
         """Compare the cells with the last number of the paths, with the one before it, and so on.
@@ -265,7 +266,7 @@ class Column:
 
         most = max(len(numbers) for group in self.groups for numbers in group.numbers.values())
         for place in range(min(most, _MAX_NUMBERS_IN_PATH)):
-            yield self._compare(aspect, lambda _, cell: numbers_in(cell), partial(of_scan, place))
+            yield self._compare(aspect, _numbers_meant, partial(of_scan, place))
 
     def _compare(
         self, aspect: Aspect, of_cell: Callable[[Group, str], Values], of_scan: Callable[[Group, int], Values]
@@ -324,14 +325,28 @@ def _ends_in_side(name: Words) -> bool:
     return bool(name) and name[-1] in ("l", "r", "od", "os")
 
 
-def numbers_in(cell: str) -> Values:
+def _numbers_meant(group: Group, cell: str) -> Values:
+    known = chain((number for numbers in group.numbers.values() for _, number in numbers), _series_numbers(group))
+    return numbers_in(cell, known)
+
+
+def _series_numbers(group: Group) -> Iterator[str]:
+    return (written_class(group.facts[scan].series_number or "") for scan in group.numbers)
+
+
+def numbers_in(cell: str, known: Iterable[str] = ()) -> Values:
     """Return the numbers of a cell such as 3, V3, 3;5 or the range 3-7, and none for any other text."""
     text = written_class(cell) if re.fullmatch(r"\d+[.,]0+", cell) else _RANGE_SIGN.sub("-", cell)
     if not _NUMBERS.fullmatch(text):
         return NOTHING
     numbers: set[int] = set()
     for first, last in re.findall(r"(\d{1,18})(?: ?- ?(\d{1,18}))?", text):
-        numbers.update(range(int(first), int(last or first) + 1)[:_MAX_RANGE_LENGTH])
+        span = range(int(first), int(last or first) + 1)
+        numbers.update(span[:_MAX_RANGE_LENGTH])
+        if span[_MAX_RANGE_LENGTH:]:
+            # Of the rest of a long range, only the numbers that scans have can matter.
+            known = list(filter(str.isdecimal, known))
+            numbers.update(filter(span.__contains__, map(int, known)))
     return frozenset(map(str, numbers))
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.split_names import folder_split
 from fedward_imaging.datasets.tables import columns
@@ -15,11 +16,7 @@ from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, Table
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import CASE, FILE, has_role
-from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.reasons import Reason, RefusedError
-
-_MAX_TABLES = 32
-"""The most tables that are read, since a folder may have one for each case."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +68,10 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
 
 
 def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
-    """Return a limited number of a dataset's table files, those nearest to `root` first, without opt-out lists."""
-    paths = [path for path in files if path.suffix.lower() in READABLE_ENDINGS and not path.name.startswith("~$")]
-    paths = [path for path in paths if not may_be_opt_out_list(path.relative_to(root))]
-    return sorted(paths, key=lambda path: len(path.parts))[:_MAX_TABLES]
+    """Return a dataset's tables, those nearest to `root` first, without opt-outs and the tables of single cases."""
+    paths = [path for path in documents_among(root, files) if path.suffix.lower() in READABLE_ENDINGS]
+    position = {path: number for number, path in enumerate(files)} if paths else {}
+    return sorted(paths, key=lambda path: (len(path.parts), position[path]))
 
 
 def table_split(root: Path, path: Path) -> str | None:

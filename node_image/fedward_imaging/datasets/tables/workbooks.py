@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import datetime
+import io
 import warnings
 import zipfile
 from bisect import bisect_right
 from collections.abc import Iterable
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +31,10 @@ class WorkbookError(Exception):
         self.remedy = remedy
 
 
+class LargeWorkbookError(WorkbookError):
+    """A workbook exceeds a limit."""
+
+
 def read_sheets(path: Path) -> list[Sheet]:
     """Return the visible sheets.
 
@@ -39,24 +45,29 @@ def read_sheets(path: Path) -> list[Sheet]:
 
 def read_titled_sheets(path: Path) -> dict[str, Sheet]:
     """Return the visible sheets by their titles."""
-    import openpyxl  # takes longer to import than a small dataset to check
-
     try:
         if not path.is_file():  # opening a pipe would block
             raise FileNotFoundError
         with zipfile.ZipFile(path) as archive:
             size = sum(member.file_size for member in archive.infolist())
-        if size > MOST_UNPACKED_BYTES:
-            raise WorkbookError(f"unpacks to more than {MOST_UNPACKED_BYTES >> 20} MiB", "save the sheet as CSV")
-        with warnings.catch_warnings(), path.open("rb") as stream:
-            warnings.simplefilter("ignore")  # about styles and extensions
-            workbook = openpyxl.load_workbook(stream, read_only=True, data_only=True, keep_links=False)
-            return _visible_sheets(workbook)
+        if max(size, path.stat().st_size) > MOST_UNPACKED_BYTES:
+            raise LargeWorkbookError(f"unpacks to more than {MOST_UNPACKED_BYTES >> 20} MiB", "save the sheet as CSV")
+        return _parse(path.read_bytes())
     except WorkbookError:
         raise
     except Exception as error:  # a damaged file makes the library raise anything
         cause = f"is damaged, protected by a password or no workbook ({type(error).__name__})"
         raise WorkbookError(cause, "save the sheet as CSV") from error
+
+
+@lru_cache(maxsize=1)
+def _parse(content: bytes) -> dict[str, Sheet]:
+    """Parse a workbook. The last result is kept, because a check searches it for patients, classes and splits."""
+    import openpyxl  # takes longer to import than a small dataset to check
+
+    with warnings.catch_warnings(action="ignore"):  # about styles and extensions
+        workbook = openpyxl.load_workbook(io.BytesIO(content), read_only=True, data_only=True, keep_links=False)
+        return _visible_sheets(workbook)
 
 
 def _visible_sheets(workbook: Any) -> dict[str, Sheet]:
@@ -92,7 +103,7 @@ def _rows(sheet: Any, max_cells: int) -> Sheet:
             # A table's rows are filled up to the widest.
             width = max(width, *texts)
             if (len(rows) + 1) * width > max_cells:
-                raise WorkbookError(
+                raise LargeWorkbookError(
                     f"has more than {MAX_CELLS:,} cells", "delete stray cells, or save the sheet as CSV"
                 )
             rows[number] = [texts.get(column, "") for column in range(1, max(texts) + 1)]

@@ -11,12 +11,12 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Folder, Notice
 from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys
+from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.lists.contents import UnreadableError, read_blocks, read_plain_text
 from fedward_imaging.datasets.splits.lists.listings import table_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, name_columns
-from fedward_imaging.datasets.splits.lists.search import documents_among
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.datasets.notices import NoticeCode

@@ -342,7 +342,7 @@ def test_a_refusal_gives_the_line_and_no_name_of_a_patient(tmp_path):
     assert "P1" not in refused.value.detail
 
 
-@pytest.mark.parametrize("damage", [stray_comma, dangling_link, too_large])
+@pytest.mark.parametrize("damage", [stray_comma, dangling_link])
 def test_without_opt_outs_a_damaged_table_that_nothing_names_gets_a_warning(tmp_path, damage):
     layout = LAYOUTS["found table"]._replace(intact={})
     root = build(tmp_path / "site", layout)
@@ -350,6 +350,14 @@ def test_without_opt_outs_a_damaged_table_that_nothing_names_gets_a_warning(tmp_
     notices = open_dataset(root, selection(layout)).folder.notices
     assert any("patients.csv" in each.setting for each in notices)
     assert not any("patients.csv" in each.message for each in notices)
+
+
+def test_a_table_of_patients_that_is_too_large_is_refused_even_if_nothing_names_it(tmp_path):
+    layout = LAYOUTS["found table"]._replace(intact={})
+    root = build(tmp_path / "site", layout)
+    too_large(root / "patients.csv")
+    with pytest.raises(RefusedError, match="limit of 128 MiB"):
+        open_dataset(root, selection(layout))
 
 
 def test_a_local_run_of_a_program_names_a_table_that_is_not_read(tmp_path):

@@ -35,7 +35,7 @@ _FLAG_PRECEDENCE = (VALIDATION, TEST, TRAINING, NOT_TEST)
 """The order in which the columns count if a row says yes in several."""
 _FIRST_ROWS = 30
 _MAX_WORDS = 200
-"""A column with more different cells holds no split, even if each site has its own words, such as train_7."""
+"""A column with more different cells holds no split, unless its heading says so."""
 _MAX_FOLDS = 20
 
 
@@ -231,7 +231,7 @@ def _by_cells_of(table: Listing, column: int, *, is_certain: bool) -> Listing | 
     heading = table.header[column]
     cells = table.cells(column)
     distinct = set(cells)
-    if len(distinct) > _MAX_WORDS:
+    if len(distinct) > _MAX_WORDS and not is_certain:
         return None
     if is_identifier(heading) and not is_certain:
         # Cases may have names such as test_7.

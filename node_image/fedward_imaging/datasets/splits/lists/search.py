@@ -17,8 +17,6 @@ from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALID
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, Description
 from fedward_imaging.datasets.splits.lists import wording
 from fedward_imaging.datasets.splits.lists.contents import (
-    OTHER_ENDINGS,
-    READABLE_ENDINGS,
     TEXT_ENDINGS,
     UnreadableError,
     format_of,
@@ -35,15 +33,12 @@ from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import has_role
-from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 
 HELD_OUT = (VALIDATION, TEST)
 WHOLE_TABLE = "meta.csv"
 """TotalSegmentator's table. Unlike other tables, it leaves out the cases for which it has no row."""
 
-_MAX_SIMILAR_PATHS = 200
-"""More files than this whose paths differ only in numbers describe one case each, and are not opened."""
 _PRECEDENCE = (VALIDATION, TEST, LEFT_OUT, TRAINING, NOT_TEST)
 """The order in which the lists of one source count. A case that helps to choose the model is no test case."""
 
@@ -97,36 +92,6 @@ class Source:
 
     def cases_in(self, *splits: str) -> set[int]:
         return {position for position, split in self.splits.items() if split in splits}
-
-
-def documents_among(root: Path, files: Iterable[Path]) -> list[Path]:
-    """Return the files that may hold a list of cases, without the opt-outs and the files of single cases."""
-    alike = defaultdict(list)
-    image_titles = set()
-    for path in files:
-        if ending_of(path.name):
-            image_titles.add(title_of(path))
-        elif _may_hold_list(path):
-            alike[re.sub(r"\d+", "0", str(path))].append(path)
-    documents = []
-    for group in alike.values():
-        if len(group) > _MAX_SIMILAR_PATHS:
-            continue
-        for path in group:
-            if title_of(path) in image_titles and re.search(r"\d", path.name):
-                # It describes the image of the same name, as case_7.json does beside case_7.png.
-                continue
-            if may_be_opt_out_list(relative_path(root, path)):
-                continue
-            documents.append(path)
-    return documents
-
-
-def _may_hold_list(path: Path) -> bool:
-    if path.name.startswith(("~$", "sub-")):
-        # These are the lock files of Office, and the files of one subject in BIDS.
-        return False
-    return format_of(path) in (*READABLE_ENDINGS, *OTHER_ENDINGS)
 
 
 def find_sources(
