@@ -22,6 +22,11 @@ class Classes:
 
     folder: Folder
 
+    @property
+    def tables(self) -> set[Path | None]:
+        """The tables that `write_table` copies."""
+        return {self.folder.table, *(case.table for case in self.folder.cases)}
+
     def add_to(self, cases: Sequence[Case]) -> list[Case]:
         """Return the cases with their class labels and their rows of the label table added.
 
@@ -37,18 +42,25 @@ class Classes:
     def write_table(self, cases: Sequence[Case], target: Path, *, with_split: bool) -> None:
         """Write the label table's rows of these cases into the folder `target`, if the cases have any.
 
-        Several tables are merged into one, with the columns of the first.
+        Several tables are merged into one, with the columns of all.
         """
         lines = {(case.table, line) for case in cases for line in case.lines}
         if not self.folder.table or not lines:
             return
-        first = self.folder.tables[0]
+        paths = self.tables
+        first, *others = [table for table in self.folder.tables if table.path in paths]
         dropped = () if with_split else self.folder.columns.get("split", ())
         kept = [index for index, name in enumerate(first.columns) if name not in dropped]
-        rows = [[first.columns[index] for index in kept]]
-        for table in self.folder.tables:
+        further = {class_name(name): name for table in others for name in table.columns if name}
+        for name in first.columns:
+            further.pop(class_name(name), None)
+        rows = [[*(first.columns[index] for index in kept), *further.values()]]
+        for table in (first, *others):
             positions = {class_name(name): index for index, name in enumerate(table.columns)}
-            order = kept if table is first else [positions.get(class_name(name)) for name in rows[0]]
+            order = [positions.get(class_name(name)) for name in rows[0]]
+            if table is first:
+                # Its columns may share a name, or have none.
+                order[: len(kept)] = kept
             own = (row for row in table.rows if (table.path, row.line) in lines)
             rows += [["" if index is None else row.cells[index] for index in order] for row in own]
         target.mkdir(parents=True, exist_ok=True)

@@ -12,18 +12,21 @@ from pathlib import Path
 from fedward_cli.data.classes import Classes
 from fedward_cli.data.copies import check_copies, mark_as_copy, take_snapshot
 from fedward_cli.data.distribution import FIRST_SITES, Column, distribute
+from fedward_cli.data.further_tables import uncopied_table_notices, write_further_tables
 from fedward_cli.data.options import Progress, data_section, no_progress, wanted_targets
 from fedward_cli.data.staging import check_empty, remove_remnants, staged
 from fedward_cli.data.subset import read_source, write_subset
+from fedward_cli.data.unlabelled_scans import deal_unlabelled_scans, find_unlabelled_scans
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
-from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice
+from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
 from fedward_imaging.datasets.patient_patterns import find_patient
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.tables.scan_rows import find_scan_rows
 from fedward_imaging.datasets.tables.subgroups import column_values
 from fedward_imaging.progress import phase
 from fedward_imaging.survey.classes import classes_beside
@@ -98,6 +101,8 @@ def split_dataset(
 ) -> SplitResult:
     """Copy the cases that a job would use into one dataset for each site. After an error, none is left behind.
 
+    Scans that only lack a mask or a class are copied too, and each site gets its own rows of every table.
+
     Args:
         source: The dataset, which is only read.
         out: A new or empty folder.
@@ -144,11 +149,18 @@ def split_dataset(
         checked = dataset.check(read)
         cases = _used_cases(source, checked)
         original = read_source(source, folder, layout, classes)
+        unlabelled = find_unlabelled_scans(source, checked)
+        copied_tables = {*folder.case_tables, *(classes.tables if classes else ())}
+        tables, faults = find_scan_rows(source, [*folder.cases, *unlabelled], data, copied_tables)
     except RefusedError as refused:
         raise InputError(f"{source}: {explain(refused)}") from None
     if classes and not folder.targets:
-        cases = classes.add_to(cases)
+        classified = classes.add_to([*cases, *unlabelled])
+        cases, unlabelled = classified[: len(cases)], classified[len(cases) :]
     groups = distribute(cases, shares, test=test, seed=seed, column=column, skew=skew, drawn_with=checked.drawn_with)
+    drawn_test = 0.0 if any(case.side == TEST for case in cases) else test
+    dealt = deal_unlabelled_scans(unlabelled, groups, test=drawn_test, seed=seed, by=None if skew else column)
+    total = len(cases) + sum(map(len, dealt.values()))
     are_targets_certain = bool(targets or folder.declared_targets) or len(own_targets) == 1
     shown = {name: _target_column(folder, name) for name in own_targets if are_targets_certain}
     shown |= {column.name: column} if column else {}
@@ -158,28 +170,39 @@ def split_dataset(
 
     def count_copy() -> None:
         advance()
-        progress("copying", len(cases))
+        progress("copying", total)
 
     with (
         output_folder(out),
         staged(out) as staging,
-        phase("copying the cases", len(cases)) as advance,
+        phase("copying the cases", total) as advance,
     ):
         for name, group in groups.items():
-            written = group if knows_patients else [replace(case, patient=None) for case in group]
+            written = [case if knows_patients else replace(case, patient=None) for case in (*group, *dealt[name])]
             if classes:
-                classes.write_table(group, Path(staging, name), with_split=name != TEST)
-            names = write_subset(original, written, Path(staging, name), count_copy)
+                classes.write_table(written, Path(staging, name), with_split=name != TEST)
+            write_further_tables(tables, written, Path(staging, name))
+            names = write_subset(
+                original, written[: len(group)], written[len(group) :], Path(staging, name), count_copy
+            )
             mark_as_copy(Path(staging, name), snapshot)
             if name == TEST and not test:
                 Path(staging, name, OPTIONAL_TEST).touch()
             counts = {title: _counts(each, group) for title, each in shown.items()}
             parts[name] = Part(out / name, names, len({case.patient for case in group}), counts)
+    notices += uncopied_table_notices(faults)
     notices += dataset.opt_out_notices()
     notices += checked.notices()
     if classes and are_targets_certain and skew is None:  # a skew is meant to make classes rare at some sites
         notices += classes.notices(groups, own_targets)
-    left_out = problems_of(checked.read, folder.unopened)
+    copied = {case.name for scans in dealt.values() for case in scans}
+    notices += notice_about(
+        sorted(copied),
+        NoticeCode.FILES_UNUSED,
+        "scans without a mask or a class are copied, but no job with labels uses them",
+        'Label them. If a scan without a mask shows nothing, set "missingMasks": "empty" in dataset.json.',
+    )
+    left_out = problems_of([each for each in checked.read if each.case.name not in copied], folder.unopened)
     tested = sum(case.side == TEST for case in cases)
     return SplitResult(parts, left_out, notices, own_targets or folder.targets, tested, are_targets_certain)
 
@@ -226,8 +249,8 @@ def _counts(column: Column, cases: Sequence[Case]) -> dict[str, int]:
 def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[Notice]]:
     """Return the classes to copy with the split dataset (None if there are none), and any warnings.
 
-    A dataset that is split for segmentation may also have a table of classes. If that table cannot be read, it is not
-    copied, and a warning says why.
+    A dataset that is split for segmentation may also have a table of classes. If that table gives no classes, it is
+    copied like any other, and a warning says why.
     """
     if folder.targets:
         return Classes(folder), []
@@ -236,7 +259,7 @@ def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None,
         return Classes(classified) if classified else None, []
     except RefusedError as refused:
         shown = at_site(refused)
-        message = f"the table of labels is not copied: {shown.cause}"
+        message = f"the table of labels gives no classes: {shown.cause}"
         return None, [Notice(NoticeCode.FILES_UNUSED, 1, message, shown.remedy)]
 
 

@@ -105,12 +105,15 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
     return Source(folder, Path(base), description.document, meaning, credited, classes)
 
 
-def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: Callable[[], None]) -> tuple[str, ...]:
-    """Copy cases into a new dataset with their patients and splits, and return the names that they have there.
+def write_subset(
+    source: Source, used: Sequence[Case], unlabelled: Sequence[Case], target: Path, advance: Callable[[], None]
+) -> tuple[str, ...]:
+    """Copy cases into a new dataset with their patients and splits, and return the names that the `used` have there.
 
     Raises:
         InputError: the copy would not be read like the source.
     """
+    cases = [*used, *unlabelled]
     for case in cases:
         for path in _files(case):
             copy = target / source.relative(path)
@@ -129,7 +132,7 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
     # The source has settled the patients, and the folders of a few cases could suggest others.
     without_patient_folders = {"patientFolder": 0}
     _write_json(target / DESCRIPTION, document | without_patient_folders)
-    names = _read_back(source, cases, target)
+    names = _read_back(source, used, unlabelled, target)
     named = list(zip(names, cases, strict=True))
     # The source's list also names the cases of other sites, and of patients who have opted out.
     automatic = automatic_labels.listed_in(source.document)
@@ -142,12 +145,20 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
         document |= without_patient_folders
     # Even an empty one shows that the folder is a dataset, and not a patient or a class of its parent.
     _write_json(target / DESCRIPTION, document)
-    splits: dict[str, list[str]] = {TRAINING: []}
-    for name, case in named:
-        splits.setdefault(case.side or TRAINING, []).append(name)
+    splits = _splits(named[: len(used)], named[len(used) :])
     if TEST in splits or (VALIDATION in splits and VALIDATION not in document):
         _write_json(target / SPLIT, splits)
-    return names
+    return names[: len(used)]
+
+
+def _splits(used: Sequence[tuple[str, Case]], unlabelled: Sequence[tuple[str, Case]]) -> dict[str, list[str]]:
+    splits: dict[str, list[str]] = {TRAINING: []}
+    for name, case in used:
+        splits.setdefault(case.side or TRAINING, []).append(name)
+    for name, case in unlabelled:
+        # A split with only unlabelled scans would keep the site from drawing its own.
+        splits.get(case.side or TRAINING, []).append(name)
+    return splits
 
 
 def _files(case: Case) -> list[Path]:
@@ -166,7 +177,7 @@ def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
     if not any(isinstance(source.document.get(key), list) for key in _LISTS):
         return {"numTraining": len(cases)}
     # Listed without label maps, validation cases would be read as test cases; split.json names them instead.
-    is_held_out = [case.side == VALIDATION and not source.folder.targets for case in cases]
+    is_held_out = [case.side == VALIDATION and case.is_labelled and not source.folder.targets for case in cases]
     training = [_entry(source, case) for case, is_out in zip(cases, is_held_out, strict=True) if not is_out]
     lists = {"numTraining": len(training), TRAINING: training, "numTest": 0, "test": []}
     if validation := [_entry(source, case) for case in compress(cases, is_held_out)]:
@@ -198,7 +209,7 @@ def _images(source: Source, case: Case) -> list[str]:
 
 
 def _label(source: Source, case: Case) -> str:
-    if source.folder.targets:
+    if source.folder.targets or not (case.label or case.masks):
         return ""
     path = case.label.path if case.label else next(iter(case.masks.values())).path.parent
     return f"./{source.relative(path).as_posix()}"
@@ -208,8 +219,8 @@ def _write_json(path: Path, document: dict[str, Any]) -> None:
     path.write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
 
 
-def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str, ...]:
-    """Open the new dataset in `target`, and return the names that `cases` have there.
+def _read_back(source: Source, used: Sequence[Case], unlabelled: Sequence[Case], target: Path) -> tuple[str, ...]:
+    """Open the new dataset in `target`, and return the names that the cases have there.
 
     An InputError is raised if its cases, channels, labels or classes differ from those of the source.
     """
@@ -220,19 +231,32 @@ def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str
             "declare channels, labels and cases in the source's dataset.json, or choose fewer sites"
         )
 
+    def in_copy(paths: Sequence[Path]) -> frozenset[Path]:
+        return frozenset(target / source.relative(path) for path in paths)
+
+    wanted = {in_copy(case.files) for case in used}
     try:
         targets = dict.fromkeys(source.folder.targets, ())
         task = task_of_job(None, has_targets=bool(targets))
         copy = open_dataset(target, Selection(task=task, targets=targets, may_lack_channels=True)).folder
-        read_case(copy, copy.cases[0], copy.channels)
-        if source.classes and not source.classes.are_read_back(cases, target):
+        read_case(
+            copy, next((case for case in copy.cases if frozenset(case.files) in wanted), copy.cases[0]), copy.channels
+        )
+        if source.classes and not source.classes.are_read_back([*used, *unlabelled], target):
             raise refusal("its classes differ")
     except RefusedError as refused:
         raise refusal(refused.detail) from None
     if copy.channels != source.folder.channels or copy.labels != source.folder.labels:
         raise refusal("its channels or labels differ")
-    names = {frozenset(case.files): case.name for case in copy.cases}
-    wanted = [frozenset(target / source.relative(path) for path in case.files) for case in cases]
-    if names.keys() != set(wanted):
+    # An unlabelled scan may be no case, as in the source.
+    further = {in_copy(case.image_files): case.name for case in unlabelled}
+    names = {}
+    for case in copy.cases:
+        if frozenset(case.image_files) in further:
+            further[frozenset(case.image_files)] = case.name
+        else:
+            names[frozenset(case.files)] = case.name
+    if names.keys() != wanted:
         raise refusal("its files make other cases")
-    return tuple(names[files] for files in wanted)
+    of_used = [names[in_copy(case.files)] for case in used]
+    return (*of_used, *(further[in_copy(case.image_files)] for case in unlabelled))

@@ -93,8 +93,9 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
         raise UndescribedError(cause, lambda: suggestions.for_scans(kinds))
     drawn = pairing.drawn
     labelled = _beside_labelled(root, pairing.scans, drawn)
+    healthy = _healthy(root, pairing.scans, drawn) - labelled
     if description.missing_is_empty:
-        labelled |= _healthy(root, pairing.scans, drawn)
+        labelled |= healthy
     cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
     others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
     tests = {
@@ -108,7 +109,8 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     )
     strays = tuple(relative_path(root, path) for path in pairing.masks if path not in pairing.partners)
     notices += stray_mask_notices(strays)
-    return CaseList(tuple(cases), pairing.channels, notices=notices, unused=tests, stray_masks=strays)
+    unused = {path: Unused.NO_MASK for index in healthy - labelled for path in pairing.scans[index].files} | tests
+    return CaseList(tuple(cases), pairing.channels, notices=notices, unused=unused, stray_masks=strays)
 
 
 def pair_known_masks(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> list[Link]:

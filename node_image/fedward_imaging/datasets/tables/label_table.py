@@ -500,6 +500,15 @@ def join_rows(
     return cases, selection
 
 
+def rows_by_scan(table: Table, layout: Layout, index: RowIndex, split: str | None = None) -> dict[int, list[Row]]:
+    """Return all rows that name each scan, its study or its patient, by the scan's position in `index`."""
+    rows = defaultdict(list)
+    for match in _named_rows(table, layout, index, split):
+        for position in match.scans:
+            rows[position].append(match.row)
+    return rows
+
+
 def _rows_of_scans(
     table: Table, layout: Layout, index: RowIndex, named: Sequence[NamedRow], selection: RowSelection
 ) -> tuple[dict[int, list[Row]], dict[int, Row]]:

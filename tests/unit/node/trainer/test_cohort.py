@@ -149,7 +149,7 @@ def test_an_opt_out_counts_however_it_was_typed(data, name, content):
 
 
 def test_one_listed_case_takes_its_patient_out_and_an_unreadable_list_everybody(data):
-    declare(data, patients={NAMES[0]: "one", NAMES[1]: "one"})
+    declare(data, patients={name: name for name in NAMES} | {NAMES[0]: "one", NAMES[1]: "one"})
     (data / "opt-out.txt").write_text(NAMES[1])
     assert sorted(itertools.chain(*split_of(data).values())) == NAMES[2:15]
     (data / "opt-out.txt").write_bytes(b"PK\x03\x04\x00")

@@ -1,0 +1,88 @@
+"""Deal out the scans that lack a mask or a class, so that a site can still label them, or declare them healthy."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_cli.data.distribution import Column
+from fedward_imaging.datasets.cases import TEST, Case, Unused
+from fedward_imaging.datasets.opening import CheckedDataset, Exclusion, open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.plan.data import UNLABELLED
+from fedward_protocol.reasons import Reason
+
+
+def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[Case]:
+    """Return the scans that a job would use if they had labels, with their patient and any declared split."""
+    folder = checked.dataset.folder
+    # At a site, which would not get the mask that is lost or misnamed, such a scan could count as healthy.
+    may_have_lost_masks = folder.missing_is_empty or bool(folder.stray_masks)
+    scans = []
+    for declared, placed in zip(checked.dataset.declared(), checked.cases, strict=False):
+        problem = placed.checked.problem
+        lacks_mask = declared.exclusion is None and problem is not None and problem.reason is Reason.LABEL_MISSING
+        if not (declared.exclusion is Exclusion.NO_CLASS or (lacks_mask and not may_have_lost_masks)):
+            continue
+        if declared.case.images and not declared.may_have_opted_out and declared.split != "":
+            scans.append(replace(declared.case, patient=placed.patient, side=declared.split))
+    if not may_have_lost_masks and Unused.NO_MASK in folder.unused.values():
+        scans += _outside_the_cases(source, checked)
+    if any(placed.split == TEST for placed in checked.used):
+        return scans
+    # A test split without any label is that of a challenge.
+    return [scan for scan in scans if scan.side != TEST]
+
+
+def _outside_the_cases(source: Path, checked: CheckedDataset[None]) -> Iterator[Case]:
+    """Yield the scans in a folder without masks. Only a job without labels knows their patients and opt-outs."""
+    dataset = checked.dataset
+    data = dataset.selection.data.model_copy(update={"format": UNLABELLED})
+    scans = open_dataset(source, Selection.for_check(data)).declared()
+    patient_of_file = {placed.case.image_files: placed.patient for placed in checked.cases}
+    known = {
+        scan.patient: patient_of_file[scan.case.image_files]
+        for scan in scans
+        if scan.case.image_files in patient_of_file
+    }
+    for scan in scans:
+        lacks_mask = all(dataset.folder.unused.get(path) is Unused.NO_MASK for path in scan.case.image_files)
+        if scan.case.images and lacks_mask and scan.exclusion is None and scan.split != "":
+            patient = known.get(scan.patient, scan.patient)
+            yield replace(scan.case, patient=patient, side=scan.split, needs_no_label=False)
+
+
+def deal_unlabelled_scans(
+    scans: Sequence[Case], groups: Mapping[str, Sequence[Case]], *, test: float, seed: int, by: Column | None
+) -> dict[str, list[Case]]:
+    """Return the scans of each of the `groups`. They follow their patient, and do not move any labelled case.
+
+    Args:
+        scans: As `find_unlabelled_scans` returns them.
+        groups: The labelled cases of each site, and of the test set.
+        test: The share of the other patients that joins the test set.
+        seed: With a patient's name, it decides the patient's site.
+        by: The column whose values are the sites, if any. A patient without a value gets no site.
+    """
+    sites = {name: cases for name, cases in groups.items() if name != TEST}
+    places = {case.patient: name for name, cases in groups.items() for case in cases}
+    values = by.values if by else {}
+    site_of_value = {values[case.name]: name for name in sites for case in sites[name] if case.name in values}
+    # A patient with a declared test scan must not be dealt to a site by another scan.
+    for scan in sorted(scans, key=lambda scan: scan.side != TEST):
+        if scan.patient in places:
+            continue
+        generator = random.Random(f"{seed} {scan.patient}")  # noqa: S311 - it protects nothing
+        if TEST in groups and (scan.side == TEST or generator.random() < test):
+            places[scan.patient] = TEST
+        elif by is None:
+            (places[scan.patient],) = generator.choices(list(sites), [len(cases) for cases in sites.values()])
+        elif values.get(scan.name) in site_of_value:
+            places[scan.patient] = site_of_value[values[scan.name]]
+    dealt: dict[str, list[Case]] = {name: [] for name in groups}
+    for scan in scans:
+        if place := places.get(scan.patient):
+            dealt[place].append(replace(scan, side=None) if place == TEST else scan)
+    return dealt

@@ -1,0 +1,78 @@
+"""Find the rows that describe each scan in all tables of a dataset, so that they can be copied with it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.description import Description, find_description
+from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.splits.patients import group_cases
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout_of, read_label_table, rows_by_scan
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Row, Table, TableError
+from fedward_imaging.datasets.tables.table_search import readable_tables, table_split
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
+
+
+@dataclass(frozen=True, slots=True)
+class ScanRows:
+    """A table that names scans.
+
+    Attributes:
+        rows: The rows that name each scan, its study or its patient, by the name of its case.
+        split_columns: The positions of the columns that may state a split.
+        is_named_for_split: The table has a name such as train.csv.
+    """
+
+    table: Table
+    rows: Mapping[str, Collection[Row]]
+    split_columns: Collection[int]
+    is_named_for_split: bool
+
+
+def find_scan_rows(
+    root: Path, cases: Sequence[Case], data: Data, skipped: Collection[Path | None]
+) -> tuple[list[ScanRows], dict[Path, RefusedError]]:
+    """Return the tables that name the scans of `cases`, and the errors of those that may, but cannot be followed."""
+    files, _ = walk(root)
+    paths = [path for path in readable_tables(root, files) if path not in skipped]
+    if not paths:
+        return [], {}
+    description = find_description(root, files)
+    scans: dict[tuple[Path, ...], Case] = {}
+    for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True):
+        if case.images:
+            # Patients who were joined can each have a row of their own.
+            scan = replace(case, patient=case.declared_patient or patient, side=None, classes={})
+            scans.setdefault(case.image_files, scan)
+    index = RowIndex(root, list(scans.values()))
+    found = []
+    faults: dict[Path, RefusedError] = {}
+    for path in paths:
+        try:
+            found.append(_scan_rows(read_label_table(path, list(description.columns.values())), index, description))
+        except NoScanNamedError:
+            continue
+        except RefusedError as refused:
+            if not isinstance(refused, TableError) or any(map(columns.is_key, refused.columns)):
+                faults[path] = refused
+    return found, faults
+
+
+def _scan_rows(table: Table, index: RowIndex, description: Description) -> ScanRows:
+    # What dataset.json declares may be about another table.
+    declared = {role: name for role, name in description.columns.items() if columns.has_column(table, name)}
+    layout = layout_of(table, index, [], replace(description, columns=declared), like_classes=True)
+    split = table_split(index.root, table.path)
+    rows = {index.scans[position].name: own for position, own in rows_by_scan(table, layout, index, split).items()}
+    split_columns = {
+        position
+        for position, name in enumerate(table.columns)
+        if position == layout.split or columns.has_role(name, columns.PERHAPS_SPLIT)
+    }
+    return ScanRows(table, rows, split_columns, is_named_for_split=split is not None)
