@@ -147,9 +147,9 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
     if _overlaps(path, (*undefaulted, *deprecated.IGNORED)) and _is_section(schema):
         equal = " && ".join(_same(each, f"{path}.{name}", undefaulted) for name, each in schema["properties"].items())
     elif _overlaps(path, undefaulted) and "default" in schema:
-        # Earlier releases stored the default, and the same manifest must still be able to replace such a job.
+        # A stored job may contain the default, and the same manifest must still be able to replace it.
         is_default = f"(has({new}) ? {_is_default(schema, new)} : {_is_default(schema, old)})"
-        if path != _ENCODING:  # up to 0.4, automatic jobs and their dumps stored that default too
+        if path != _ENCODING:  # automatic jobs and their dumps may contain that default too
             is_default = f"!has(self.spec.model.auto) && {is_default}"
         return f"(has({new}) == has({old}) ? !has({new}) || {equal} : {is_default})"
     return f"(has({new}) == has({old}) && (!has({new}) || {equal}))"
@@ -158,7 +158,7 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
 def _same_aggregation(schema: Schema) -> str:
     """Return a CEL expression that is true if the old and the new job, which both have an `aggregation`, agree in it.
 
-    Up to 0.8 the API server stored the default algorithm, so a job may lose it. An automatic job may not gain it,
+    A stored job may contain the default algorithm, and so may lose it. An automatic job may not gain it,
     because its plan can have another one.
     """
     new = f"self.{_AGGREGATION}.algorithm"

@@ -67,7 +67,7 @@ class PlanNotes:
         choices: the settings that `model.auto` chose.
         warnings: the warnings about the sites' data when the plan was made; None if no site shared statistics.
         cautions: the warnings about the plan's settings.
-        data_warnings: the records that `warnings` summarises; empty if a release before 0.8 made the plan.
+        data_warnings: the records that `warnings` summarises; empty if they were not stored with the plan.
         duration: how long the job is expected to take; None if that is unknown.
         outlook: whether each site is large enough to train and to release scores.
     """

@@ -1,6 +1,6 @@
 """Compute, write, open and check the files in which sites send their updates.
 
-A file has either Fedward's compact format, which omits zeros, or the safetensors format of earlier releases.
+A file has either Fedward's compact format, which omits zeros, or is a safetensors file.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import IO
 import numpy as np
 
 from fedward_protocol import tensors
-from fedward_protocol.encodings import first_release, packed
+from fedward_protocol.encodings import migrations, packed
 from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import Encoding, Model
 from fedward_protocol.reasons import Reason, RefusedError
@@ -77,7 +77,7 @@ def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: 
 
 def largest_update_nbytes(model: Layout, encoding: Encoding) -> int:
     """Return an upper bound on the bytes of an update in a job with this encoding."""
-    earlier = first_release.largest_nbytes(model, encoding) if encoding in first_release.ENCODINGS else 0
+    earlier = migrations.largest_nbytes(model, encoding) if encoding in migrations.ENCODINGS else 0
     return max(tensors.largest_update_nbytes(model), packed.largest_nbytes(model), earlier)
 
 
@@ -90,8 +90,8 @@ def open_update(path: Path, model: Layout, encoding: Encoding) -> BlockSource:
     """
     if packed.is_packed(path):
         return packed.PackedFile(path, model)
-    if first_release.has_encoding(path, encoding):
-        return first_release.FirstReleaseUpdate(path, model, encoding)
+    if migrations.has_encoding(path, encoding):
+        return migrations.FirstReleaseUpdate(path, model, encoding)
     return tensors.open_update(path, model)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from fedward_node.gateway.budgets.migration import copy_ledger
 from fedward_protocol.reasons import Reason, RefusedError
 
 _SCHEMA_VERSION = 2
@@ -108,6 +107,27 @@ def create_or_migrate(connection: sqlite3.Connection, path: Path) -> None:
     for schema in _SCHEMAS:
         connection.execute(schema)
     if version == 1:
-        copy_ledger(connection)
+        _copy_version_1(connection)
     if version < _SCHEMA_VERSION:
         connection.execute(f"PRAGMA user_version = {_SCHEMA_VERSION}")
+
+
+def _copy_version_1(connection: sqlite3.Connection) -> None:
+    """Convert a privacy ledger of schema version 1: copy its table `release_1` into the current tables, and drop it.
+
+    This runs in the caller's transaction.
+    """
+    connection.execute(
+        "INSERT INTO release SELECT dataset, "
+        "job || '/' || attempt || '/' || round || '/' || lower(hex(raw)) || '/' || lower(hex(released)), "
+        "guaranteed, pure + answers, gaussian FROM release_1"
+    )
+    connection.execute(
+        "INSERT INTO answers SELECT dataset, sum(answers), sum(answers_squared) FROM release_1 "
+        "WHERE answers > 0 GROUP BY dataset"
+    )
+    # These updates were trained without DP-SGD, so a patientBudget cannot be promised after them.
+    connection.execute(
+        "INSERT OR IGNORE INTO reported SELECT dataset, job, round, lower(hex(raw)), 0, 0, 0 FROM release_1"
+    )
+    connection.execute("DROP TABLE release_1")

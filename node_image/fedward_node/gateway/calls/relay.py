@@ -21,13 +21,13 @@ from pydantic import ValidationError
 
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.budgets.ledger import Ledger
-from fedward_node.gateway.budgets.migration import adopt_expiries
 from fedward_node.gateway.budgets.reservations import reserve_budget
 from fedward_node.gateway.calls.outgoing import Outgoing
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.bandwidth import Limiter, window_options
 from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.metrics import JobMetrics
+from fedward_node.gateway.migrations import adopt_expiries
 from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases
 from fedward_node.gateway.scores.subgroups import ExactSubgroups

@@ -25,13 +25,13 @@ from pydantic import TypeAdapter
 
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.budgets.ledger import Ledger
-from fedward_node.gateway.budgets.migration import adopt_release
 from fedward_node.gateway.calls.relay import check_sender, check_training_size
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.bandwidth import Limiter
 from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.metrics import Metrics
+from fedward_node.gateway.migrations import adopt_release
 from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
 from fedward_node.gateway.scores.single_cases import CaseChunks

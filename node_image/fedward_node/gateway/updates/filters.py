@@ -24,7 +24,7 @@ from fedward_node.gateway.budgets.accounting import Cost, gaussian_cost
 from fedward_node.gateway.updates.keys import derive_key
 from fedward_node.gateway.updates.masking import MaskedUpdate, MaskingReport
 from fedward_node.noise import Random, Reals
-from fedward_protocol.encodings import first_release
+from fedward_protocol.encodings import migrations
 from fedward_protocol.encodings.packed import is_packed
 from fedward_protocol.encodings.updates import (
     Without,
@@ -340,7 +340,7 @@ def filter_update(
             # The tensors that FedBN adds are still masked, because gateways of earlier releases mask them too.
             source = Without(source, unshared | added_local_tensors(model, settings))
             # A trainer packs if the aggregator can read that. Those of the first release never do.
-            packs = is_packed(raw) or encoding in first_release.ENCODINGS
+            packs = is_packed(raw) or encoding in migrations.ENCODINGS
             masked = mask(source, model) if mask else None
             if masked is not None:
                 # An aggregator of an earlier release unmasks all tensors, so none may be left out for it.

@@ -1,11 +1,13 @@
-"""Take over the state that a gateway of the first release stored. Each step can be repeated after a crash."""
+"""Take over the plans and filtered updates that a gateway of the first release stored.
+
+Each step can be repeated after a crash. The ledger's migration is in `budgets.ledger_schema`.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import json
 import os
-import sqlite3
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -14,27 +16,6 @@ from pathlib import Path
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Encoding, Filter
 from fedward_protocol.wire import federation_pb2 as pb
-
-
-def copy_ledger(connection: sqlite3.Connection) -> None:
-    """Convert a privacy ledger of schema version 1: copy its table `release_1` into the current tables, and drop it.
-
-    This runs in the caller's transaction.
-    """
-    connection.execute(
-        "INSERT INTO release SELECT dataset, "
-        "job || '/' || attempt || '/' || round || '/' || lower(hex(raw)) || '/' || lower(hex(released)), "
-        "guaranteed, pure + answers, gaussian FROM release_1"
-    )
-    connection.execute(
-        "INSERT INTO answers SELECT dataset, sum(answers), sum(answers_squared) FROM release_1 "
-        "WHERE answers > 0 GROUP BY dataset"
-    )
-    # These updates were trained without DP-SGD, so a patientBudget cannot be promised after them.
-    connection.execute(
-        "INSERT OR IGNORE INTO reported SELECT dataset, job, round, lower(hex(raw)), 0, 0, 0 FROM release_1"
-    )
-    connection.execute("DROP TABLE release_1")
 
 
 def adopt_expiries(plans: Path) -> None:

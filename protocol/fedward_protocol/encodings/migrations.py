@@ -1,4 +1,4 @@
-"""Read updates in bf16, int8 and sparse as the first release wrote them: its sites send them, and its runs hold them.
+"""Read updates in bf16, int8 and sparse as the first release stored them in an open round.
 
 They are safetensors files. In int8, the model's tensor `w` is `value:w` and `scale:w`; in sparse, `value:w` and
 `index:w`.
