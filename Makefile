@@ -72,8 +72,7 @@ release-suites: setup ## all that .ci/run leaves out, in two lanes, with each su
 times: setup    ## record what each test file costs, in tests/times.csv (Linux; after `make kube nodes`)
 	@[ -r /proc/stat ] || { echo "error: only Linux shows the CPU time of the tests' servers" >&2; exit 1; }
 	@[ -d "$$FEDWARD_TEST_DATA" ] || { echo "error: set FEDWARD_TEST_DATA, or skipped tests would look cheap" >&2; exit 1; }
-	@kept=$$(mktemp -d) && trap 'rm -rf "$$kept"' EXIT && \
-	  FEDWARD_TEST_KEPT=$$kept FEDWARD_TEST_STRICT=1 $(MAKE) --no-print-directory -j 1 first-stage process extended
+	@FEDWARD_TEST_STRICT=1 $(MAKE) --no-print-directory -j 1 first-stage process extended
 	@$(BIN)/python -m tests.stages
 
 static: setup
@@ -98,9 +97,9 @@ cluster-all: setup ## the same, outages, rare failures, and the administrators' 
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m cluster tests/cluster
 cluster-thorough: setup
 	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m 'cluster and thorough' tests/cluster
-extended: setup ## the first tutorial, the slow guards against leaks, and runs of the oldest and the newest release
+extended: setup ## the first tutorial, the slow guards against leaks, stored runs and models, and the last release
 	@$(PYTEST) -n $(WORKERS) -rfEs $(call stage,extended)
-extended-all: setup ## the same, all tutorials and examples, further trainings, simulations, and the releases in between
+extended-all: setup ## the same, all tutorials and examples, further trainings, simulations, and all stored runs
 	@$(PYTEST) -n $(WORKERS) -rfEs -m 'extended or thorough' $(NO_CLUSTERS) --ignore=tests/studies
 extended-thorough: setup
 	@$(PYTEST) -n $(WORKERS) -rfEs -m thorough $(NO_CLUSTERS) --ignore=tests/studies

@@ -3,6 +3,7 @@
 import hashlib
 import json
 
+import numpy as np
 import pytest
 from tests.process.in_process import fedward
 from tests.process.scan_profiles import profile_values, write_lesions
@@ -16,6 +17,7 @@ from fedward_cli.study.audit_summary import Summary
 from fedward_node.gateway.audit_log.audit import read_records, verify
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_protocol.pretrained import MOBILENET_V3
+from fedward_protocol.tensors import Layout, read_tensors
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.extended]
 
@@ -76,6 +78,25 @@ def test_a_finished_run_takes_more_rounds_and_keeps_what_it_has_spent(release, t
 
     assert after.rounds_done == before.rounds_done + 1
     assert after.sites[0].spent_epsilon > before.sites[0].spent_epsilon > 0
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["0.9.0-tied", "0.10.0-tied", "0.11.0-fedbn", "0.12.0-fedbn"])
+def test_more_rounds_keep_tied_tensors_tied_and_a_sites_layers_its_own(name, tmp_path):
+    folder = Folder(runs.restore("weights", name, tmp_path))
+    first = Layout.read(folder.initial)
+
+    result = finish(folder.out, *frozen.expected(tmp_path)["command"], "--rounds=3")
+
+    assert result.metrics["dice_liver"] > 0.9
+    assert Layout.read(folder.aggregator / "models/00003.safetensors").metadata == first.metadata
+    tensors = read_tensors(folder.model)
+    if name.endswith("tied"):
+        assert np.array_equal(
+            *(tensors[f"{each}.conv1.conv.weight"] for each in ("input_block", "skip_layers.downsample"))
+        )
+    else:
+        assert np.array_equal(tensors["model.0.adn.N.weight"], read_tensors(folder.initial)["model.0.adn.N.weight"])
 
 
 @pytest.mark.parametrize(("name", "is_secure"), [("0.8.0-secure", True), ("0.12.0-plain", False)])

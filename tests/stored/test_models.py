@@ -137,3 +137,27 @@ def test_a_model_warns_of_its_covariance_and_a_stripped_copy_predicts_the_same(s
     noted = {row["case"]: UNFAMILIAR in row["note"] for row in table(tmp_path / "stripped")}
     assert noted == {"stripes": True, "usual": False}
     fedward("models", "strip", tmp_path / source, "--out", tmp_path / "copy", code=2)
+
+
+@pytest.mark.parametrize("name", ["0.9.0-tied", "0.10.0-tied", "0.11.0-fedbn", "0.12.0-fedbn"])
+def test_tied_tensors_and_a_sites_own_layers_predict_the_same(name, tmp_path):
+    out = runs.restore("weights", name, tmp_path)
+
+    for model in [kept_copy(out, "organs")] if name.endswith("fedbn") else [out, out / "bundle"]:
+        predict(model, tmp_path / "north/imagesTr/north0_0000.nii.gz", tmp_path / "today")
+        assert_same_labels(voxels(tmp_path / "today/north0.nii.gz"), voxels(tmp_path / "predicted/north0.nii.gz"))
+
+
+@pytest.mark.parametrize("name", ["0.10.0-pictures", "0.11.0-pictures"])
+def test_a_much_larger_picture_is_noted_if_the_model_does_not_resize_it(name, tmp_path):
+    def mask(folder, case):
+        return np.asarray(Image.open(tmp_path / folder / f"{case}.png"))
+
+    out = runs.restore("weights", name, tmp_path)
+
+    predict(out, tmp_path / "scans", tmp_path / "today")
+
+    for case in ("usual", "large"):
+        assert_same_labels(mask("today", case), mask("predicted", case))
+    noted = [row["case"] for row in table(tmp_path / "today") if "32 × 32" in row["note"]]
+    assert noted == (["large"] if name == "0.10.0-pictures" else [])
