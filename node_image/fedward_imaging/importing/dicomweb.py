@@ -512,7 +512,7 @@ def _is_whole(path: Path) -> bool:
         with _PARSING, parsing(), path.open("rb") as file:
             dataset = dcmread(file, defer_size=_CHUNK_BYTES, force=True)
             # pydicom accepts a short value, and drops compressed pixels that lack their end.
-            last = dataset.get_item(max(dataset.keys()), keep_deferred=True)
+            last: object = dataset.get_item(max(dataset.keys()), keep_deferred=True)
     except DicomError:
         return False
     if "BitsAllocated" in dataset and not any(tag in dataset for tag in PIXEL_TAGS):

@@ -41,7 +41,7 @@ def mask_numbers(indices: NDArray[Any], palette: NDArray[np.uint8], labels: Cont
     used = np.flatnonzero(np.bincount(indices.ravel()))
     if used[-1] >= len(palette):
         return indices
-    is_black = ~palette.any(axis=1)
+    is_black = np.asarray(~palette.any(axis=1))
     is_on_black = bool(is_black[border_of(indices)].mean() > 0.5)
     if not _is_optimised(used, is_black, is_on_black=is_on_black):
         return indices

@@ -47,14 +47,13 @@ def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
         _check_complete(tiff, shape)
         for each in tiff.pages:
             _check_strips(each)
-        if page.compression not in tifffile.TIFF.DECOMPRESSORS:
-            raise unreadable(f"a TIFF file has the unknown compression {page.compression:d}", "save it with LZW")
-        stored = tiff.asarray(key=None if shape == tiff.series[0].shape else slice(None))
-        values = _arrange(stored.astype(np.uint8) if stored.dtype == bool else stored, axes)
+        values = _arrange(_decode(tiff, shape), axes)
         is_picture = values.shape[2] == 1
-        orientation = int(page.tags.valueof("Orientation", 1))
+        orientation = int(page.tags.valueof("Orientation") or 1)
         if orientation != 1 and not is_picture:
             raise unreadable("a TIFF stack has an orientation tag", "save it upright")
+        if any(page.extrasamples) and page.photometric not in _COLOUR_MODES:
+            values = without_alpha(values, is_label=labels is not None)
         # The palette of a stack, or of several channels, is only the table with which ImageJ displays them.
         has_palette = page.photometric == _PHOTOMETRIC.PALETTE and values.shape[2:] == (1, 1)
         is_colour = _has_colour_channels(page) or (has_palette and labels is None)
@@ -62,8 +61,6 @@ def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
             values = _by_palette(values, page, labels)
         elif is_colour:
             values = _in_rgb(values, page)
-        if any(page.extrasamples):
-            values = without_alpha(values, is_label=labels is not None)
         if page.photometric == _PHOTOMETRIC.MINISWHITE and page.bitspersample > 1 and labels is None:
             values = _inverted(values, page.bitspersample)
         spacing = [1.0, 1.0, 1.0] if is_picture else _spacing(tiff, path)
@@ -163,6 +160,18 @@ def _check_strips(page: Any) -> None:
         raise unreadable(
             f"a file is truncated: it is too small for its {layout.size:,} pixels", "copy or export it again"
         )
+
+
+def _decode(tiff: Any, shape: tuple[int, ...]) -> NDArray[Any]:
+    compression = tiff.pages.first.compression
+    if compression not in tifffile.TIFF.DECOMPRESSORS:
+        raise unreadable(f"a TIFF file has the unknown compression {compression:d}", "save it with LZW")
+    try:
+        values = np.asarray(tiff.asarray(key=None if shape == tiff.series[0].shape else slice(None)))
+    except NotImplementedError as error:
+        cause = "a TIFF file has a rare encoding, such as subsampled colours without JPEG"
+        raise unreadable(cause, "save it as a grey or RGB image with LZW") from error
+    return values.astype(np.uint8) if values.dtype == bool else values
 
 
 def _arrange(values: NDArray[Any], axes: str) -> NDArray[Any]:

@@ -144,7 +144,8 @@ def test_packed_pixels_keep_their_values(bits, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("mode", "compression"), [("P", "raw"), ("CMYK", "raw"), ("YCbCr", "raw"), ("YCbCr", "jpeg"), ("RGB", "jpeg")]
+    ("mode", "compression"),
+    [("P", "raw"), ("PA", "raw"), ("CMYK", "raw"), ("YCbCr", "raw"), ("YCbCr", "jpeg"), ("RGB", "jpeg")],
 )
 def test_a_tiff_in_any_colour_space_is_read_as_rgb(mode, compression, tmp_path):
     colours = np.full((32, 48, 3), (204, 102, 51), np.uint8)
@@ -327,4 +328,11 @@ def test_an_unknown_compression_is_named(tmp_path):
     with_tifffile(tmp_path / "scan.tif", scan("uint8"))
     overwrite(tmp_path / "scan.tif", Compression=32809)
     with pytest.raises(RefusedError, match="compression 32809"):
+        read_file(tmp_path / "scan.tif")
+
+
+def test_subsampled_colours_are_named(tmp_path):
+    with_tifffile(tmp_path / "scan.tif", scan("uint8", "colour"), photometric="ycbcr", compression="lzw")
+    overwrite(tmp_path / "scan.tif", YCbCrSubSampling=(2, 2))
+    with pytest.raises(RefusedError, match="subsampled"):
         read_file(tmp_path / "scan.tif")
