@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from importlib.metadata import version
 from pathlib import Path
 
 from fedward_cli.errors import InputError
@@ -21,11 +20,12 @@ from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.releases import VERSION
 
 
 def record_release(run: Folder, site: str) -> None:
     """Record that a run's state rests on a site's data as this release reads them."""
-    write_file(_release_path(run, site), version("fedward"))
+    write_file(_release_path(run, site), VERSION)
 
 
 def other_reading(run: Folder, site: str, root: Path) -> str:
@@ -35,7 +35,7 @@ def other_reading(run: Folder, site: str, root: Path) -> str:
     """
     marker = _release_path(run, site)
     try:
-        if marker.exists() and marker.read_text(errors="replace") == version("fedward"):
+        if marker.exists() and marker.read_text(errors="replace") == VERSION:
             return ""
         plan = run.read_plan()
         cohort = cohort_of(run, site)

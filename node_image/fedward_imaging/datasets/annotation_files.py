@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from enum import StrEnum
 from itertools import islice
 from pathlib import Path
@@ -37,6 +38,7 @@ _SIGNS = (
     (Tool.QUPATH, ('"Feature"', '"coordinates"')),
     (Tool.QUPATH, ('"FeatureCollection"',)),
 )
+_KEYS = frozenset(key for _, keys in _SIGNS for key in keys)
 _UNREAD_SIGNS = (
     ("ASAP XML", ("<ASAP_Annotations",)),
     ("Aperio XML", ("<Annotations", "<Region", "<Vertex")),
@@ -52,14 +54,27 @@ _MAX_PEEKED = 200
 def tool_of(name: str, open_file: Callable[[], BinaryIO]) -> Tool | None:
     """Return the annotation tool whose format a file has; None if there is none.
 
-    Only the keys near the file's start and end are searched, so a large or damaged file is recognised too.
+    The file is searched for the format's keys and not parsed, so a damaged one is recognised too.
     """
     if not name.lower().endswith(_ENDINGS):
         return None
     if name.lower().endswith(".geojson"):
         return Tool.QUPATH
-    text = _peek(open_file)
-    return next((tool for tool, keys in _SIGNS if all(key in text for key in keys)), None)
+    found: set[str] = set()
+    for text in _pieces(open_file):
+        found.update(key for key in _KEYS if key in text)
+        if tool := next((tool for tool, keys in _SIGNS if found.issuperset(keys)), None):
+            return tool
+    return None
+
+
+def _pieces(open_file: Callable[[], BinaryIO]) -> Iterator[str]:
+    """Yield a file's text in pieces that overlap by more than a key."""
+    with suppress(OSError), open_file() as stream:
+        content = b""
+        while chunk := stream.read(_PEEKED_BYTES):
+            content = content[-128:] + chunk
+            yield readable_text(content)
 
 
 def unread_format(name: str, open_file: Callable[[], BinaryIO]) -> str | None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import bz2
 import io
-import json
 import math
 import re
 import zlib
@@ -18,6 +17,8 @@ from numpy.typing import NDArray
 
 from fedward_imaging.io.grids import SAME_SIZE, Affine, Grid, VoxelSizeError, affine_of
 from fedward_imaging.io.image_file import ImageFile, Segment, check_size, millimetres, unreadable, with_four_axes
+from fedward_protocol.parsing.json_text import parse_json
+from fedward_protocol.parsing.text import readable_text
 
 MAX_HEADER_BYTES = 16 << 20
 _WIDEST_VALUE = 8
@@ -75,10 +76,7 @@ def _read_header(stream: BinaryIO) -> dict[str, Any]:
         if stream.tell() >= MAX_HEADER_BYTES:
             raise unreadable(f"an NRRD header is longer than {MAX_HEADER_BYTES >> 20} MiB", "export the file again")
         # Given bytes, pynrrd drops all but ASCII from the names of segments.
-        try:
-            lines.append(line.decode())
-        except UnicodeDecodeError:
-            lines.append(line.decode("latin-1"))
+        lines.append(readable_text(line))
     return dict(nrrd.read_header(iter(lines)))
 
 
@@ -146,7 +144,7 @@ def _segments(header: dict[str, Any]) -> tuple[Segment, ...]:
 
 def _mitk_groups(header: dict[str, Any]) -> list[Segment]:
     """Return the labels that MITK has listed as JSON."""
-    groups = json.loads(_unescaped(header.get("org.mitk.multilabel.segmentation.labelgroups", "[]")))
+    groups = parse_json(_unescaped(header.get("org.mitk.multilabel.segmentation.labelgroups", "[]")))
     segments = []
     for layer, group in enumerate(groups):
         for label in group["labels"] or ():

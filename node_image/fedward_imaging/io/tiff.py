@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 import re
 from collections.abc import Set
@@ -20,12 +19,15 @@ from fedward_imaging.io.image_file import ImageFile, check_size, millimetres, un
 from fedward_imaging.io.palettes import mask_numbers
 from fedward_imaging.io.pictures import as_upright, without_alpha
 from fedward_protocol.datasets.unopened import is_present, why_unopened
+from fedward_protocol.parsing.json_text import JsonError, parse_json
+from fedward_protocol.parsing.text import NotTextError, decode_text
 
 _PHOTOMETRIC = tifffile.PHOTOMETRIC
 _GREY = (_PHOTOMETRIC.MINISBLACK, _PHOTOMETRIC.MINISWHITE)
 _COLOUR_MODES = {_PHOTOMETRIC.SEPARATED: "CMYK", _PHOTOMETRIC.YCBCR: "YCbCr", _PHOTOMETRIC.CIELAB: "LAB"}
 """Pillow's names of the colour spaces that are converted to RGB."""
 _JPEG = (tifffile.COMPRESSION.OJPEG, tifffile.COMPRESSION.JPEG, tifffile.COMPRESSION.JPEG_LOSSY)
+_MAX_SPACING_BYTES = 32 << 20
 _SIGNATURES = (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")
 
 
@@ -191,10 +193,12 @@ def _read_spacing_file(file: Path) -> list[float]:
     if cause := why_unopened(file):
         raise unreadable(f"{title} {cause}", "restore it")
     remedy = 'write {"spacing": [z, y, x]} into it'
+    if file.stat().st_size > _MAX_SPACING_BYTES:
+        raise unreadable(f"{title} is larger than {_MAX_SPACING_BYTES >> 20} MiB", remedy)
     try:
-        z, y, x = map(float, json.loads(file.read_bytes())["spacing"])
-    except json.JSONDecodeError as error:
-        raise unreadable(f"{title} is invalid JSON at line {error.lineno}", remedy) from error
+        z, y, x = map(float, parse_json(decode_text(file.read_bytes()))["spacing"])
+    except (JsonError, NotTextError) as error:
+        raise unreadable(f"{title} {error}", remedy) from error
     except (ValueError, KeyError, TypeError) as error:
         raise unreadable(f"{title} does not give three numbers", remedy) from error
     return [x, y, z]

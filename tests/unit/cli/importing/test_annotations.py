@@ -247,3 +247,13 @@ def test_small_objects_anywhere_in_an_image_are_filled_as_coco_does(tmp_path, fo
     file.write_text(json.dumps(document))
     imported(tmp_path)
     np.testing.assert_equal([np.asarray(Image.open(tmp_path / f"out/masks/{name}.png")) for name in names], expected)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_long_fields_around_the_shapes_hide_no_file(tmp_path, encoding):
+    labelme(tmp_path / "in", CELLS["LabelMe"][1])
+    file = tmp_path / "in/a1.json"
+    long = "ä" * 200_000
+    file.write_text(json.dumps({"a": long, **json.loads(file.read_text()), "z": long}, ensure_ascii=False), encoding)
+    assert imported(tmp_path)["nucleus"].any()
+    assert len(find_cases(tmp_path / "out").cases) == 3
