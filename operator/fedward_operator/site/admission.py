@@ -14,12 +14,12 @@ import json
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, time, timedelta
-from zoneinfo import ZoneInfo
+from datetime import UTC, datetime
 
 from fedward_operator import naming, reasons
 from fedward_operator.api.job import SiteJobSpec, Toleration
-from fedward_operator.api.policy import Privacy, Schedule, SitePolicySpec, Volume
+from fedward_operator.api.policy import Privacy, SitePolicySpec, Volume
+from fedward_operator.schedules import closes_in, next_opening
 from fedward_operator.site.placement import covers, gpu_resource, node_selector_of, priority_class_of, tolerations_of
 from fedward_operator.site.terms import breaks_terms
 from fedward_operator.site.views import SiteJobView
@@ -77,10 +77,6 @@ class Admitted:
 
 
 Admission = Admitted | Pending | Rejected
-
-_DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
-_DAYS_AHEAD = 16
-"""How many days are searched for the next window. A weekly window can be skipped once, when clocks go forward."""
 
 
 def admit(
@@ -422,45 +418,3 @@ def _is_image_allowed(image: str, patterns: Sequence[str]) -> bool:
         if re.fullmatch(expression, image):
             return True
     return False
-
-
-def next_opening(schedule: Schedule, now: datetime) -> datetime | None:
-    """Return when the schedule's next time window for training starts; None if `now` lies within a window."""
-    windows = list(_windows(schedule, now))
-    if any(start <= now < end for start, end in windows):
-        return None
-    return min(start for start, _ in windows if start > now)
-
-
-def closes_in(schedule: Schedule, now: datetime) -> float | None:
-    """Return the seconds until the schedule's current time window for training ends, and trainers have to stop.
-
-    Adjoining windows count as one. The result is None if they leave no gap within the next seven days.
-    """
-    end = now
-    for start, until in sorted(_windows(schedule, now)):
-        if start <= end < until:
-            end = until
-    if end - now > timedelta(days=7):
-        return None
-    return (end - now).total_seconds()
-
-
-def _windows(schedule: Schedule, now: datetime) -> Iterator[tuple[datetime, datetime]]:
-    """Yield the start and the end of each window around `now`, in UTC."""
-    zone = ZoneInfo(schedule.time_zone)
-    today = now.astimezone(zone).date()
-    # Yesterday is included, because its window can last past midnight.
-    for offset in range(-1, _DAYS_AHEAD):
-        day = today + timedelta(days=offset)
-        for window in schedule.windows:
-            if window.days and _DAYS[day.weekday()] not in window.days:
-                continue
-            start = time.fromisoformat(window.start)
-            end = time.fromisoformat(window.end)
-            last_day = day if end > start else day + timedelta(days=1)
-            # In UTC, because a night in which clocks change is an hour longer or shorter.
-            opens = datetime.combine(day, start, zone).astimezone(UTC)
-            closes = datetime.combine(last_day, end, zone).astimezone(UTC)
-            if opens < closes:
-                yield opens, closes

@@ -9,15 +9,14 @@ from tests.unit.operator.site.conftest import NOW, VOLUME, bare_policy, plan_for
 
 from fedward_operator import naming
 from fedward_operator.api.policy import Schedule
+from fedward_operator.schedules import closes_in, next_opening
 from fedward_operator.site.admission import (
     Admitted,
     Pending,
     Rejected,
     admit,
     approval_digest,
-    closes_in,
     is_approval_outdated,
-    next_opening,
 )
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Data, DifferentialPrivacy, Evaluation, Model, Rounds, ScoreNoise, Script, Training
