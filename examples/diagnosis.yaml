@@ -20,5 +20,4 @@ spec:
   waitForRepair: true                 # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]
-  # aggregation: {secure: true}       # from three sites on: the hub receives only the sum of the gradients
   # training: {differentialPrivacy: {targetEpsilon: 8}}   # the scores then leave with noise too

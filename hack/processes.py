@@ -45,7 +45,7 @@ def write_job(
         "data": {"dataset": "bench"},
         "sites": {"names": names},
         "rounds": {"count": rounds, "quorum": "100%", "deadline": "10m", "grace": "0s"},
-        "aggregation": {"algorithm": "FedAvg"},
+        "aggregation": {"algorithm": "FedAvg", "secure": False},
         **more,
     }
     if program is not None:

@@ -128,8 +128,6 @@ def arms_of(size: Size) -> dict[str, dict[str, Any]]:
         "twelve-few-rounds": few_rounds,
         "wide": wide,
         "wide-adamw": wide | _ADAMW,
-        # Sites above the cap have the least room in the secure sum, and the first round changes the weights most.
-        "wide-overflow": wide | {"rounds.count": 1, "training.localSteps": 4 * _ROUND_STEPS, "training.weightCap": 32},
         "pretrained-long": full | pretrained | {"training.localSteps": size.slice_steps, "training.batchSize": 8},
     }
     for length in _LENGTHS:

@@ -83,7 +83,7 @@ def hours(folder: Path) -> Iterator[Row]:
 def _estimates(cases: Sequence[int], case_s: float) -> list[SiteEstimate]:
     """Estimate hospitals with these numbers of CTs, each of which takes the CPU time `case_s` to preprocess."""
     by_site = {f"site-{number}": liver_statistics(count) for number, count in enumerate(cases)}
-    given = {"data": {"dataset": "liver", "testFraction": _TEST_FRACTION}, "aggregation": {"secure": True}}
+    given = {"data": {"dataset": "liver", "testFraction": _TEST_FRACTION}}
     plan = automatic_plan(by_site, given)
     estimates = []
     for statistics in by_site.values():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 
@@ -11,12 +11,14 @@ from fedward_operator.api.policy import Schedule
 _DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 _DAYS_AHEAD = 16
 """How many days are searched for the next window. A weekly window can be skipped once, when clocks go forward."""
+_SEASONS = (datetime(2027, 1, 11, tzinfo=UTC), datetime(2027, 7, 12, tzinfo=UTC))
+"""A day in winter and one in summer. Windows in two time zones can overlap in one season only."""
 
 
 def next_opening(schedule: Schedule, now: datetime) -> datetime | None:
     """Return when the schedule's next time window for training starts; None if `now` lies within a window."""
     windows = list(_windows(schedule, now))
-    if any(start <= now < end for start, end in windows):
+    if _is_open(windows, now):
         return None
     return min(start for start, _ in windows if start > now)
 
@@ -33,6 +35,22 @@ def closes_in(schedule: Schedule, now: datetime) -> float | None:
     if end - now > timedelta(days=7):
         return None
     return (end - now).total_seconds()
+
+
+def have_common_time(schedules: Sequence[Schedule]) -> bool:
+    """Return whether all schedules are open together at some time of every week."""
+    return not schedules or all(_overlap(schedules, day) for day in _SEASONS)
+
+
+def _overlap(schedules: Sequence[Schedule], day: datetime) -> bool:
+    windows = [list(_windows(schedule, day)) for schedule in schedules]
+    # A common time begins where one of the windows does.
+    starts = {start for own in windows for start, _ in own}
+    return any(all(_is_open(own, moment) for own in windows) for moment in starts)
+
+
+def _is_open(windows: Sequence[tuple[datetime, datetime]], moment: datetime) -> bool:
+    return any(start <= moment < end for start, end in windows)
 
 
 def _windows(schedule: Schedule, now: datetime) -> Iterator[tuple[datetime, datetime]]:

@@ -52,7 +52,7 @@ WEIGHT_NBYTES = 32
 """The length of a masked weight. Any real sum leaves its upper half empty, which shows that the masks cancel out."""
 
 _WEIGHT_UNIT = 2.0**-32
-_WEIGHT_MODULUS = 256**WEIGHT_NBYTES
+_WEIGHT_MODULUS = 1 << (8 * WEIGHT_NBYTES)
 _WORD_OF_WEIGHT = 2**66
 """The place in a mask's stream from which a weight is masked, far beyond any model's values."""
 _USUAL_CASES = 1024

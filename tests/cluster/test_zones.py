@@ -76,7 +76,6 @@ class Cluster:
     def submit(self, name, **changes):
         add_disk(self.plane, self.federation.namespace, f"{name}-aggregator", "a")
         spec = documented_job()["spec"] | {"sites": {"names": [self.site]}} | changes
-        del spec["aggregation"]  # secure aggregation needs three sites
         make(self.plane, self.jobs, documented_job() | {"metadata": {"name": name}, "spec": spec})
 
     def start(self, name, **changes):

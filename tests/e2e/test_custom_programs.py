@@ -42,7 +42,6 @@ def wait_for_end(federation):
         model={"bundle": {"configMap": "bundle"}},
         training={"localEpochs": 1},
         evaluation={"metric": "val_mean_dice"},
-        aggregation={"algorithm": "FedAvg", "secure": True},
         rounds=ALONE | {"quorum": 3},
     )
     yield federation.wait_for_end

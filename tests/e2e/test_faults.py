@@ -89,7 +89,8 @@ def parts(federation):
 
 
 PARTS = ("aggregator", "gateway", "trainer", "hub's operator", "site's operator", "ingress proxy")
-SECURE = {"aggregation": {"algorithm": "FedAvg", "secure": True}, "rounds": ROUNDS | {"quorum": 3}}
+SECURE = {"rounds": ROUNDS | {"quorum": 3}}
+PLAIN = SECURE | {"aggregation": {"algorithm": "FedAvg", "secure": False}}
 
 
 @pytest.mark.parametrize(("how", "running"), [(kill, {}), (delete, SECURE)], indirect=["running"])
@@ -132,7 +133,7 @@ def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(fede
         pause.unlink()
     masked = model_of("masked")
 
-    federation.apply("plain", model=pausing, rounds=SECURE["rounds"], aggregation={"algorithm": "FedAvg"})
+    federation.apply("plain", model=pausing, **PLAIN)
     for name, values in model_of("plain").items():
         np.testing.assert_allclose(masked[name], values, atol=1e-4)
         assert not np.array_equal(masked[name], values)
@@ -237,7 +238,7 @@ def test_a_job_completes_after_helm_has_changed_an_annotation_in_all_charts(runn
     completes(federation, name)
 
 
-@pytest.mark.parametrize("running", [{"rounds": ROUNDS | {"quorum": 3}}], indirect=True)
+@pytest.mark.parametrize("running", [PLAIN], indirect=True)
 def test_a_job_completes_after_a_certificate_expired(running):
     """The job needs all sites, or the other two would complete it before the certificate is renewed."""
     federation, name = running

@@ -38,7 +38,7 @@ def test_each_site_keeps_the_best_model_with_its_layers_and_scores_of_that_round
     with (tmp_path / "job.yaml").open("a") as file:  # ends with the policy of south
         file.write("  keepCaseScores: true\n")
     changes = ("model.script.entry=own_head.py", "model.local=[head]", "sites.names=[north, south]", "rounds.count=5")
-    job = load_job(tmp_path / "job.yaml", (*changes, "aggregation={algorithm: FedAvg}"))
+    job = load_job(tmp_path / "job.yaml", (*changes, "aggregation={algorithm: FedAvg, secure: false}"))
     assert run_local(job, tmp_path / "out").model.round == 2
 
     for site, step in (("north", 10), ("south", 100)):

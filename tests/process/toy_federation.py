@@ -53,7 +53,7 @@ spec:
   data: {dataset: brats}
   sites: {names: [east, north, south]}
   rounds: {count: 3, quorum: 100%, deadline: 5m, grace: 5s}
-  aggregation: {algorithm: FedAvgM, serverMomentum: 0.5}
+  aggregation: {algorithm: FedAvgM, serverMomentum: 0.5, secure: false}
   backoffLimit: 20
 """
 SITE = """

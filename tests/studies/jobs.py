@@ -5,6 +5,8 @@ from pathlib import Path
 import yaml
 from tests.studies.hospitals import CLASSES, LABELS, SIDE, SLICES, channels_of, sites_of
 
+from fedward_autoconfig.training.methods import ROBUST_RULES
+
 _PROGRAMS = Path(__file__).with_name("programs")
 _FILES = {
     "program": ("segmenter.py", "networks.py"),
@@ -122,6 +124,8 @@ def absences_of(study):
 
 def write_job(file, settings, datasets, *, min_cases=0, code=None):
     """Write a job with a policy for each site in `datasets`, and a ConfigMap if there is `code`."""
+    if settings.get("aggregation.algorithm") not in ROBUST_RULES:
+        settings = {"aggregation.secure": False, **settings}  # masking is a factor of its own
     spec = {}
     for path, value in settings.items():
         *sections, field = path.split(".")

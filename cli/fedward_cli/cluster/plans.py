@@ -7,12 +7,13 @@ from pydantic import ValidationError
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, find
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.statuses import conditions_of
+from fedward_operator.hub.masking import Unmasked
 from fedward_operator.manifests import Manifest
 from fedward_protocol.plan import Plan, explain_unreadable
 
 
-def read_plan(job: Manifest, run: Kubectl) -> Plan:
-    """Read a job's plan from its ConfigMap.
+def read_plan(job: Manifest, run: Kubectl) -> tuple[Plan, Unmasked | None]:
+    """Read a job's plan from its ConfigMap, and why its updates are not masked.
 
     Raises:
         ClusterError: The job is not planned yet, or its plan is gone or from a newer release.
@@ -27,6 +28,6 @@ def read_plan(job: Manifest, run: Kubectl) -> Plan:
         cause = admitted.get("message") or "the hub has not processed it"
         raise ClusterError(f"{name} has no plan yet: {cause}; follow it with `fedward watch {name} -n {namespace}`")
     try:
-        return Plan.parse(stored["data"]["plan.json"].encode())
+        return Plan.parse(stored["data"]["plan.json"].encode()), Unmasked.read(stored["data"].get("unmasked"))
     except ValidationError as error:
         raise ClusterError(explain_unreadable(error)) from error

@@ -218,7 +218,7 @@ def _show_plan_of_hub(name: Path | None, namespace: str, width: int | None) -> N
     from fedward_cli.cluster.kubectl import find_job, kubectl
     from fedward_cli.cluster.plans import read_plan
     from fedward_cli.cluster.watch import hub_warnings
-    from fedward_cli.local.plan import shown_plan
+    from fedward_cli.local.plan import plan_with_masking
     from fedward_cli.terminal.plan_screen import plan_screen
     from fedward_operator.api.statuses import status_of_job
     from fedward_protocol.parsing.yaml_text import dump_all
@@ -226,7 +226,7 @@ def _show_plan_of_hub(name: Path | None, namespace: str, width: int | None) -> N
     if name is None or name.is_file():
         raise InputError(f"--namespace needs the name of a job; `kubectl get fjob -n {namespace}` lists them")
     job = find_job(str(name), namespace, kubectl)
-    document: dict[str, object] = {"plan": shown_plan(read_plan(job, kubectl))}
+    document = plan_with_masking(*read_plan(job, kubectl))
     if duration := status_of_job(job).get("duration"):
         document["estimatedDuration"] = duration["message"]
         document["estimatedSites"] = duration.get("sites", [])

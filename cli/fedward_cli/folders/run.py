@@ -187,4 +187,5 @@ def plan_fields(plan: Plan) -> dict[str, Any]:
             found[name] = value
 
     add("", json.loads(plan.canonical()))
+    found["training.weightCap"] = plan.weight_cap
     return found

@@ -26,12 +26,12 @@ def guarantees(job: JobFile, plan: Plan) -> list[dict[str, Any]]:
 def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[str]:
     """Return warnings about the ways in which a job protects patients less than it seems to.
 
-    If the job has neither noise nor secure aggregation, or runs the researcher's own code, only the built-in task's
+    If the job asks for neither noise nor masks, or runs the researcher's own code, only the built-in task's
     warnings about its updates are returned.
     """
     warnings: list[str] = []
     for account in _accounts_for_warnings(job, plan, found):
-        seems_protected = _has_noise(account) or account.allowance.is_masked
+        seems_protected = _has_noise(account) or job.job.spec.aggregation.is_secure
         if seems_protected and not account.is_foreign:
             warnings += claims.risks(account)
         else:

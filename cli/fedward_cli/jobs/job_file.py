@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -19,9 +19,11 @@ from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.api.policy import explain_missing_choice
 from fedward_operator.hub.cautions import cautions, other_method, other_split
 from fedward_operator.hub.defaults import assumed_direction
+from fedward_operator.hub.masking import Trainers, Unmasked, why_unmasked
 from fedward_operator.hub.planning import (
     UnresolvableError,
     given_fields,
+    matching_sites,
     resolve,
     selected_sites,
 )
@@ -31,6 +33,7 @@ from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
 from fedward_protocol.parsing import yaml_text
 from fedward_protocol.plan import Ancestor, Plan, Script
+from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.privacy.composition import planned_loss
 from fedward_protocol.reasons import Reason, describe
 
@@ -62,6 +65,7 @@ class JobFile:
         has_earlier_cohorts: Whether the ancestors' patients are recorded on this machine, so that they keep their
             split.
         omits_declared_test: Whether the folder `test` of its folder of sites is left out.
+        has_own_folders: Whether the sites are folders that the user has named, and no hospitals with policies.
     """
 
     path: Path
@@ -80,6 +84,7 @@ class JobFile:
     ancestors: tuple[Ancestor, ...] = ()
     has_earlier_cohorts: bool = False
     omits_declared_test: bool = False
+    has_own_folders: bool = False
 
     @property
     def needs_hub(self) -> bool:
@@ -131,9 +136,19 @@ class JobFile:
         job = self.job.model_copy(update={"metadata": self.job.metadata.model_copy(update={"uid": uid})})
         try:
             labels = {site.metadata.name: site.metadata.labels for site in self.sites}
-            return resolve(job, labels, self.code, FEDERATION, weights, self.ancestors)
+            trainers = self._trainers(matching_sites(job, labels))
+            return resolve(job, labels, self.code, FEDERATION, weights, self.ancestors, trainers)
         except UnresolvableError as error:
             raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
+
+    def why_unmasked(self, plan: Plan) -> Unmasked | None:
+        """Return why the job's updates are not masked; None if they are, or if it has none."""
+        return why_unmasked(self.job.spec, plan.sites, self._trainers(plan.sites))
+
+    def _trainers(self, sites: Collection[str]) -> Trainers:
+        names = training_sites(sites, self.job.spec.evaluation)
+        schedules = (self.policies[site].spec.schedule for site in names if site in self.policies)
+        return Trainers(schedules=tuple(filter(None, schedules)), are_own_folders=self.has_own_folders)
 
     def with_spec(self, spec: Mapping[str, Any]) -> JobFile:
         """Return a copy of this job file with another spec, which is given as camelCase JSON."""

@@ -83,7 +83,8 @@ def changed_job(job: JobFile, overrides: Sequence[Override | str], folders: Mapp
         InputError: With everything that is wrong.
     """
     changed = _load(job.path, deepcopy(list(job.documents)), overrides, folders)
-    return replace(changed, omits_declared_test=job.omits_declared_test)
+    has_own_folders = job.has_own_folders or changed.has_own_folders
+    return replace(changed, omits_declared_test=job.omits_declared_test, has_own_folders=has_own_folders)
 
 
 def _load(
@@ -113,6 +114,7 @@ def _load(
         sites = {name: _site(name) for name in job.spec.sites.names or ()}
     config_maps = _by_name(path, ConfigMap, found)
     loaded = JobFile(path, job, tuple(sites.values()), policies, _code(path, job, config_maps), tuple(documents))
+    loaded = replace(loaded, has_own_folders=bool(folders))
     if loaded.weights and not loaded.weights.is_file():
         raise InputError(f"{path}: spec.model.initial.file: there is no file {loaded.weights}")
     loaded = _inheriting(loaded)

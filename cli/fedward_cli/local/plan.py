@@ -25,11 +25,13 @@ from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.local.chosen_model import describe_chosen_model, is_chosen
 from fedward_cli.local.preparation import estimated_preparation, memory_warnings
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment, preloaded, running_shared_server
+from fedward_cli.privacy.wording import masking_state
 from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_cli.terminal.plan_screen import plan_screen
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
+from fedward_operator.hub.masking import Unmasked
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.withheld_scores import Outlook
 from fedward_protocol.parsing.yaml_text import dump_all
@@ -89,7 +91,7 @@ def _data_if_present(job: JobFile) -> SiteData | None:
 def _document(job: JobFile) -> dict[str, Any]:
     plan = job.check_local().plan() if job.policies else job.plan()
     model = None if _missing_packages(job) else _first_model(job, plan)
-    document: dict[str, Any] = {"plan": shown_plan(plan)}
+    document = plan_with_masking(plan, job.why_unmasked(plan))
     if job.policies:
         document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
     if outlook := Outlook(plan, job.site_sizes()).rows():
@@ -111,9 +113,19 @@ def _document(job: JobFile) -> dict[str, Any]:
     return document
 
 
+def plan_with_masking(plan: Plan, unmasked: Unmasked | None) -> dict[str, Any]:
+    """Return the beginning of what `fedward plan` prints: the plan, and whether its updates are masked."""
+    document: dict[str, Any] = {"plan": shown_plan(plan)}
+    if plan.rounds.count and plan.training_sites:
+        document["secureAggregation"] = masking_state(plan, unmasked)
+    return document
+
+
 def shown_plan(plan: Plan) -> dict[str, Any]:
     """Return the fields of a plan that have an effect, with the names of its files instead of their contents."""
     shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True)
+    if plan.weight_cap is None:
+        shown["training"].pop("weightCap", None)
     if plan.model.is_built_in and plan.training.normalization:
         shown["training"]["normalization"] = shown_normalization(plan)
     for path in fields_ignored_by_bundles(plan.sections) if plan.model.bundle else unused_fields(plan):

@@ -31,7 +31,8 @@ def find_completed(name: str, namespace: str | None) -> tuple[Manifest, Plan]:
     job = find_job(name, namespace, kubectl)
     if not conditions.holds(conditions_of(job), "Completed"):
         raise ClusterError(f"{name} has not completed, so it has no final model; see `fedward watch {name}`")
-    return job, read_plan(job, kubectl)
+    plan, _ = read_plan(job, kubectl)
+    return job, plan
 
 
 def delivery_job(job: Manifest, plan: Plan, site: str) -> Manifest:

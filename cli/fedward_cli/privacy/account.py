@@ -10,6 +10,7 @@ from fedward_node.gateway.budgets.accounting import gaussian_cost
 from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_node.gateway.limits.quota import most_updates
 from fedward_operator.api.policy import Exported, Privacy, SitePolicySpec
+from fedward_operator.hub.masking import Unmasked
 from fedward_protocol.plan import GaussianNoise, Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
@@ -36,6 +37,7 @@ class Account:
         has_open_network: Whether a network policy lets pods with patient data reach more than the gateway.
         declares_patients: Whether the dataset declares the patient of every case; None if that is not known.
         is_policy_known: Whether the site's policy was read. Otherwise `allowance` and `privacy` lack its rules.
+        unmasked: Why the job's updates are not masked, if that is known.
     """
 
     plan: Plan
@@ -49,6 +51,7 @@ class Account:
     has_open_network: bool = False
     declares_patients: bool | None = None
     is_policy_known: bool = True
+    unmasked: Unmasked | None = None
 
     @property
     def unit(self) -> str:
@@ -158,6 +161,7 @@ def account_of(
     patients: int | None = None,
     has_open_network: bool = False,
     declares_patients: bool | None = None,
+    unmasked: Unmasked | None = None,
 ) -> Account:
     """Compute the privacy protection of a job at one site.
 
@@ -167,6 +171,7 @@ def account_of(
         patients: The number of patients in the site's whole dataset, if they were counted.
         has_open_network: The site reports a network policy that opens its pods.
         declares_patients: Whether the dataset declares the patient of every case, if that is known.
+        unmasked: Why the job's updates are not masked, if that is known.
     """
     allowance = allowance_of(plan, site, policy)
     dataset = policy.dataset(plan.data.dataset) if policy else None
@@ -187,6 +192,7 @@ def account_of(
         has_open_network=has_open_network,
         declares_patients=declares_patients,
         is_policy_known=policy is not None,
+        unmasked=unmasked,
     )
 
 

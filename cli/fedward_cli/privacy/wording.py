@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fedward_operator.hub.masking import Unmasked
+from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.loss import DEFAULT_DELTA, MEANINGFUL_DELTA, MEANINGFUL_EPSILON, Loss
 
 WHOLE_SITE = "the whole dataset"
@@ -52,3 +54,14 @@ def summed_sites(quorum: int, sites: int) -> str:
 def joined(parts: Sequence[str]) -> str:
     """Join phrases as in "a, b and c"."""
     return f"{', '.join(parts[:-1])} and {parts[-1]}" if len(parts) > 1 else "".join(parts)
+
+
+def masking_state(plan: Plan, unmasked: Unmasked | None) -> str:
+    """Say whether a job's updates are masked, and what that demands of the sites or why they are not."""
+    if not plan.aggregation.is_secure:
+        return f"off, because {unmasked.cause}" if unmasked else "off"
+    sites = f"{plan.rounds.quorum} of the {len(plan.training_sites)} training sites"
+    state = f"on, so a round waits until {sites} are connected at the same time"
+    if plan.training.weight_cap is None:
+        state += f"; for the sake of version 0.12, no site counts for more than {plan.weight_cap:,} training cases"
+    return state

@@ -57,7 +57,6 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
     method = {name: value for name, value in settings.items() if name.startswith(wanted)}
     if is_linear_head(out) and method.get("aggregation.algorithm") == "FedAvg":
         del method["aggregation.algorithm"]  # it only carries the gradients, as a note says
-    method.pop("training.weightCap", None)  # the note on the sites' weights has any cap
     filters = data.filters(records)
     baselines = read_baselines(out)
     privacy = [

@@ -73,6 +73,7 @@ def compare(subject: Subject) -> JobChanges | None:
 def all_settings(plan: Plan, job: Subject | SiteJobSpec) -> dict[str, Any]:
     """Return everything that an approval of the job covers, as a JSON document."""
     document = plan.model_dump(mode="json", by_alias=True, exclude={"job"})
+    document["training"]["weightCap"] = plan.weight_cap
     filters: dict[str, Any] = {}
     for rule in document["privacy"]["filters"]:
         name = rule.pop("name")

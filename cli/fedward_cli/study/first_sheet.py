@@ -91,17 +91,7 @@ def _recipients(account: Account) -> Iterator[str]:
             "Your hospital's policy is not available to this review. It may also share dataset statistics or "
             "subgroup scores."
         )
-    if account.sends_updates and account.allowance.is_masked:
-        yield (
-            "The hub's operator and the researcher can see all this, but they see the updates only as a sum over "
-            "hospitals (secure aggregation)."
-        )
-        yield (
-            "This protects you only if the other hospitals are real and independent, and only the hub vouches for that."
-        )
-        yield "A hospital with most of the cases gets little protection."
-    else:
-        yield "The hub's operator and the researcher can see all this."
+    yield from _visibility(account)
     if account.sends_updates:
         others = len(account.plan.sites) - 1
         hospitals = (
@@ -123,6 +113,23 @@ def _worst_case_of_foreign_code(account: Account) -> Iterator[str]:
     if account.may_bypass_gateway:
         yield "Your network settings may also let the program send data elsewhere, without any log entry."
     yield "Have an expert review the code before you sign."
+
+
+def _visibility(account: Account) -> Iterator[str]:
+    if account.sends_updates and account.allowance.is_masked:
+        yield (
+            "The hub's operator and the researcher can see all this, but they see the updates only as a sum over "
+            "hospitals (secure aggregation)."
+        )
+        yield (
+            "This protects you only if the other hospitals are real and independent, and only the hub vouches for that."
+        )
+        yield "A hospital with most of the cases gets little protection."
+    else:
+        yield "The hub's operator and the researcher can see all this."
+        if account.sends_updates:
+            because = f", because {account.unmasked.cause}" if account.unmasked else ""
+            yield f"Your updates are not masked (no secure aggregation){because}."
 
 
 def _worst_case(account: Account) -> Iterator[str]:

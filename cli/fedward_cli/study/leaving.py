@@ -13,6 +13,7 @@ from fedward_protocol.classifier import classes_of, has_exact_head
 from fedward_protocol.crashes import MOST_REPORTS, most_bits
 from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector
 from fedward_protocol.prediction_checks import sends_profiles
+from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.score_noise import noisy_metrics
 from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
 from fedward_protocol.scores.estimates.mistakes import FEWEST_CLASSES
@@ -63,6 +64,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         error = ", and the mean training loss" if account.sends_training_error else ""
         facts = ("samples", "steps", "loss")
         yield Leaving(f"Number of training cases and steps{error}", "with each update", groups, facts, rounds)
+        yield from _magnitudes(plan)
     if account.sends_scores:
         yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
         yield from _changes_of_validation(account)
@@ -235,6 +237,12 @@ def _subgroups(account: Account, groups: str) -> Leaving:
     else:
         protection = groups
     return Leaving(f"Test scores and counts by {columns}", "once", protection, ("subgroups",), 1)
+
+
+def _magnitudes(plan: Plan) -> Iterator[Leaving]:
+    if plan.aggregation.is_secure and not shared_noise.settings_of(plan):
+        what = "Order of magnitude of the update, and of any layer's change that is too large for masking"
+        yield Leaving(what, "with each update", "rounded", ("rounded_norm", "missing_bits"), plan.rounds.count)
 
 
 def _protection_of_updates(account: Account) -> str:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from fedward_cli.errors import visible
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
+from fedward_cli.privacy.wording import masking_state
 from fedward_cli.study import budgets, coverage, demands, earlier_groups, first_sheet, own_split
 from fedward_cli.study.differences import JobChanges, all_settings, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
@@ -84,6 +85,7 @@ def review(subject: Subject) -> Review:
         patients=patients,
         has_open_network=bool(subject.open_network),
         declares_patients=subject.inspected.declares_patients if subject.inspected else None,
+        unmasked=subject.unmasked,
     )
     facts = {
         "Asked by": f'the research team "{plan.job.namespace}" of the federation {plan.federation}',
@@ -94,6 +96,8 @@ def review(subject: Subject) -> Review:
         "Resources": demands.resources(subject),
         "Other sites": ", ".join(site for site in plan.sites if site != subject.site) or "none",
     }
+    if account.sends_updates and account.allowance.is_masked:
+        facts["Masking"] = masking_state(plan, None)
     if split := own_split.describe_split(subject):
         facts["Your split"] = split
     if subject.policy:

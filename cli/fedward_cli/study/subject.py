@@ -29,6 +29,7 @@ from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.api.policy_status import InspectedDataset
 from fedward_operator.api.statuses import conditions_of, status_of_policy, status_of_site_job
 from fedward_operator.api.typed_dicts import ConditionDict, SiteJobDict
+from fedward_operator.hub.masking import Unmasked
 from fedward_operator.manifests import Manifest
 from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
@@ -69,6 +70,7 @@ class Subject:
         has_held_out_changed: The gateway has found that the job's held-out patients differ from its study's.
         earlier_cohorts: The counts of the jobs that have read these patients; None if the gateway cannot be asked.
         other_plans: The plans of the other jobs on this dataset that are approved or have started.
+        unmasked: Why the job's updates are not masked. At a hospital, this is the hub's statement.
     """
 
     plan: Plan
@@ -98,6 +100,7 @@ class Subject:
     has_held_out_changed: bool = False
     earlier_cohorts: tuple[CohortCounts, ...] | None = None
     other_plans: tuple[Plan, ...] = ()
+    unmasked: Unmasked | None = None
 
 
 def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
@@ -145,6 +148,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         has_held_out_changed="heldOutChangedSince" in job.status,
         earlier_cohorts=_read_cohorts(namespace, spec.dataset, policy) if spent else None,
         other_plans=tuple(_plans_of_admitted(others)),
+        unmasked=Unmasked.read(job.unmasked),
     )
 
 
@@ -230,6 +234,7 @@ def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
         inspected=_counted(job, plan, site),
         split=size.counted if size else None,
         last_day=dataset.until if dataset else None,
+        unmasked=job.why_unmasked(plan),
     )
 
 

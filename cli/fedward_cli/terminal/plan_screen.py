@@ -44,7 +44,6 @@ _LABELS = {
     "aggregation.algorithm": "aggregation",
     "aggregation.serverMomentum": "momentum",
     "aggregation.weightExponent": "site weights",
-    "aggregation.secure": "secure sum",
     "training.differentialPrivacy.targetEpsilon": "target ε",
     "training.differentialPrivacy.noiseMultiplier": "noise",
     "privacy.filters": "filters",
@@ -87,7 +86,8 @@ def plan_screen(document: Mapping[str, Any], given: Mapping[str, Any], width: in
         for caveat in sorted({row["caveat"] for row in outlook if "caveat" in row}):
             yield from _wrapped(caveat, width)
         yield ""
-    for line in (*(f"note: {each}" for each in lost_parts(choices)), *_licence(plan), *_estimates(document)):
+    notes = (f"note: {each}" for each in lost_parts(choices))
+    for line in (*notes, *_licence(plan), *_masking(document), *_estimates(document)):
         yield from _wrapped(line, width)
     guarantees = ", and the privacy guarantees" if "guarantees" in document else ""
     yield from _wrapped(f"Add --yaml for all fields and reasons{guarantees}.", width)
@@ -178,6 +178,11 @@ def _licence(plan: Mapping[str, Any]) -> Iterator[str]:
     weights = PRETRAINED.get(_read(plan, "model.network.pretrained"))
     if weights and weights.caveat:
         yield f"note: the pretrained weights are under {weights.licence}, but {weights.caveat}"
+
+
+def _masking(document: Mapping[str, Any]) -> Iterator[str]:
+    if state := document.get("secureAggregation"):
+        yield f"secure aggregation: {state}"
 
 
 def _estimates(document: Mapping[str, Any]) -> Iterator[str]:

@@ -61,6 +61,7 @@ class Heartbeat:
         announced_ca: the fingerprint of the CA that the hub has written into the Lease for the site.
         statistics: the annotation with the site's dataset statistics; it is parsed only when a plan is made.
         may_fall_back: whether the site may train on CPUs what asks for a GPU. Sites before 0.10 do not rule that out.
+        schedule: the annotation with the site's schedule; it too is parsed only when a plan is made.
     """
 
     renewed_at: datetime
@@ -68,6 +69,7 @@ class Heartbeat:
     announced_ca: str = ""
     statistics: str = ""
     may_fall_back: bool = True
+    schedule: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,6 +238,7 @@ def view_heartbeat(item: Manifest, now: datetime, *, is_first: bool = False) -> 
         annotations.get(naming.AUTHORITY, ""),
         annotations.get(naming.STATISTICS, ""),
         may_fall_back=annotations.get(naming.CPU_FALLBACK) != "false",
+        schedule=annotations.get(naming.SCHEDULE, ""),
     )
 
 

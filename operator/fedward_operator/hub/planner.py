@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from pydantic import ValidationError
@@ -22,6 +23,7 @@ from fedward_operator.api.job import (
     FederatedJobSpec,
     SiteSelection,
 )
+from fedward_operator.api.policy import Schedule
 from fedward_operator.api.typed_dicts import FederatedJobStatusDict
 from fedward_operator.hub.cache import Heartbeat, HubCaches, own
 from fedward_operator.hub.cautions import cautions, lost_network
@@ -29,6 +31,7 @@ from fedward_operator.hub.children import Owner, child_manifest
 from fedward_operator.hub.duration import estimate
 from fedward_operator.hub.effort import lowered_effort, sites_with_gpu
 from fedward_operator.hub.losses import write_losses
+from fedward_operator.hub.masking import Trainers, why_unmasked
 from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (
     FieldError,
@@ -59,6 +62,7 @@ class PlanReference:
         text: the plan as JSON; None if it was not read.
         lost: why the ConfigMap cannot be read or restored.
         notes: the automatic choices and the warnings to write to the job's status; None once they are written.
+        unmasked: the code for why the updates are not masked; it is read together with `text`.
     """
 
     sites: tuple[str, ...]
@@ -66,6 +70,7 @@ class PlanReference:
     text: str | None = None
     lost: Problem | None = None
     notes: PlanNotes | None = None
+    unmasked: str = ""
 
 
 def recorded_plan(status: FederatedJobStatusDict) -> PlanReference:
@@ -107,13 +112,14 @@ class Planner:
                 "delete it"
             )
             return replace(known, lost=Problem(reasons.PLAN_LOST, text))
-        return replace(known, text=found["plan.json"])
+        return replace(known, text=found["plan.json"], unmasked=found.get("unmasked", ""))
 
-    async def text(self, owner: Owner, plan: PlanReference) -> str:
+    async def read(self, owner: Owner, plan: PlanReference) -> tuple[str, str]:
+        """Return a plan as JSON, and the code for why its updates are not masked, which may be empty."""
         if plan.text is not None:
-            return plan.text
+            return plan.text, plan.unmasked
         found = await self._client.get(kinds.CONFIG_MAP, owner.namespace, naming.plan(owner.name))
-        return str(found["data"]["plan.json"])
+        return found["data"]["plan.json"], found["data"].get("unmasked", "")
 
     async def _load_or_make(self, owner: Owner, spec: FederatedJobSpec) -> PlanReference | Problem:
         files = await self._load(owner)
@@ -201,9 +207,9 @@ class Planner:
             job, choices = configured(
                 job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier, sizes=sizes, cpu_sites=on_cpus
             )
-            capabilities = Capabilities.of_sites(each.offer.version if each else "" for each in heartbeats.values())
+            trainers = _trainers(heartbeats.values())
             code = await self._code(owner, spec)
-            plan = resolve(job, labels, code, self._federation, weights, ancestors, capabilities)
+            plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])
         if plan.rounds.count and (lack := lack_of_findings(plan.training_sites, statistics, plan.data)):
@@ -212,6 +218,7 @@ class Planner:
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:
             files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
+        files["unmasked"] = why_unmasked(job.spec, sites, trainers) or ""
         files |= _data_warnings(plan, shared)
         all_with_gpu = sites_with_gpu(spec, self._heartbeats(sites), {})
         if duration := estimate(spec, plan, statistics, all_with_gpu, of_all_sites.min_cases):
@@ -323,7 +330,19 @@ def _reference(files: Mapping[str, str]) -> PlanReference:
     notes = PlanNotes(
         plan.rounds.count, choices, files.get("warnings.txt"), files.get("cautions.txt", ""), records, duration, outlook
     )
-    return PlanReference(plan.sites, plan.digest().hex(), files["plan.json"], notes=notes)
+    return PlanReference(
+        plan.sites, plan.digest().hex(), files["plan.json"], notes=notes, unmasked=files.get("unmasked", "")
+    )
+
+
+def _trainers(heartbeats: Collection[Heartbeat | None]) -> Trainers:
+    """Return what a job's training sites have reported that decides about masking."""
+    versions = [each.offer.version if each else "" for each in heartbeats]
+    schedules = []
+    for heartbeat in filter(None, heartbeats):
+        with suppress(ValidationError):  # the site has no schedule
+            schedules.append(Schedule.model_validate_json(heartbeat.schedule, extra="ignore"))
+    return Trainers(Capabilities.of_sites(versions), tuple(schedules))
 
 
 def _shown(choice: Choice) -> dict[str, str]:

@@ -13,11 +13,11 @@ from pydantic import ValidationError
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
+from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
-from fedward_operator.hub import evaluation_rules, task_rules
+from fedward_operator.hub import evaluation_rules, masking, task_rules
 from fedward_operator.hub.defaults import direction_for, training_of
 from fedward_operator.hub.split_choice import choose_fitted_split
 from fedward_protocol import prediction_checks
@@ -37,7 +37,6 @@ from fedward_protocol.plan import (
     metric_name,
     secure_quorum,
 )
-from fedward_protocol.plan.document import NO_WEIGHT_CAP
 from fedward_protocol.plan.evaluation import MOST_METRICS, needed_metrics, quorum_sites, training_sites
 from fedward_protocol.privacy import score_noise, shared_noise
 from fedward_protocol.quantities import parse_quantity
@@ -47,8 +46,6 @@ _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 _MAX_SITE_JOB_NBYTES = 1_400_000
 """The size limit of a plan once it is escaped as a JSON string in a SiteJob; etcd accepts 1.5 MiB."""
 _MAX_SITES = 256
-_MAX_SECURE_SITES = 128
-"""The most sites with secure aggregation: up to 0.10, the key shares of all pairs had to fit a message of 4 MiB."""
 _USE_AN_IMAGE = "put the code into an image and name it in spec.image, by digest"
 
 FieldPath = tuple[str | int, ...]
@@ -275,6 +272,11 @@ def selected_sites(job: FederatedJob, sites: Mapping[str, Mapping[str, str]]) ->
     return names
 
 
+def matching_sites(job: FederatedJob, sites: Mapping[str, Mapping[str, str]]) -> tuple[str, ...]:
+    """Return the sites that a job names or selects, without checking them. `resolve` reports what is wrong."""
+    return _match_sites(job, sites)[0]
+
+
 def resolve(
     job: FederatedJob,
     sites: Mapping[str, Mapping[str, str]],
@@ -282,7 +284,7 @@ def resolve(
     federation: str,
     weights: str | None = None,
     ancestors: tuple[Ancestor, ...] = (),
-    capabilities: Capabilities = ALL_CAPABILITIES,
+    trainers: masking.Trainers = masking.CURRENT_TRAINERS,
 ) -> Plan:
     """Make the plan of a job.
 
@@ -293,7 +295,7 @@ def resolve(
         federation: SPIFFE trust domain.
         weights: SHA-256 of the weights that `spec.model.initial` names.
         ancestors: the jobs that have trained these weights.
-        capabilities: those of the training sites.
+        trainers: what is known of the training sites, which decides whether the updates can be masked.
 
     Raises:
         UnresolvableError: sites are missing, the quorum cannot be reached, or the code is too large.
@@ -322,9 +324,7 @@ def resolve(
     if findings or job.metadata.uid is None:
         raise UnresolvableError(*findings)
 
-    training = training_of(spec)
-    if spec.aggregation.is_secure and training.weight_cap is None and Capability.EXACT_MASKING in capabilities:
-        training = training.model_copy(update={"weight_cap": NO_WEIGHT_CAP})
+    aggregation = masking.aggregation_of(spec, names, trainers)
     plan = Plan(
         federation=federation,
         job=JobIdentity(name=job.metadata.name, namespace=job.metadata.namespace, uid=job.metadata.uid),
@@ -332,7 +332,7 @@ def resolve(
         seed=spec.seed,
         model=_build_model(spec, code or {}, weights),
         data=spec.data,
-        training=training,
+        training=masking.without_default_cap(training_of(spec), aggregation, trainers),
         rounds=Rounds(
             count=rounds.count,
             patience=rounds.patience,
@@ -340,7 +340,7 @@ def resolve(
             deadline_s=rounds.deadline.total_seconds(),
             grace_s=rounds.grace.total_seconds(),
         ),
-        aggregation=spec.aggregation,
+        aggregation=aggregation,
         privacy=spec.privacy,
         evaluation=evaluation,
         transport=Transport.model_validate(spec.transport.model_dump()),
@@ -470,6 +470,6 @@ def _quorum_conflicts(job: FederatedJob, nsites: int, quorum: int) -> Iterator[F
         else:
             text = f"with {nsites} sites secure aggregation needs a quorum of {min_quorum} or more, not {quorum}"
         yield FieldError(("spec", "rounds", "quorum"), text)
-    if nsites > _MAX_SECURE_SITES:
-        text = f"secure aggregation supports {_MAX_SECURE_SITES} sites at most, not {nsites}"
+    if nsites > masking.MAX_SITES:
+        text = f"secure aggregation supports {masking.MAX_SITES} sites at most, not {nsites}"
         yield FieldError(("spec", "aggregation", "secure"), text)

@@ -351,7 +351,8 @@ class HubReconciler:
         needs_claim = own(caches.claims, owner, name) is None
         sized_for = None
         if needs_claim and self._settings.fit_storage:
-            sized_for = Plan.parse((await self._planner.text(owner, plan)).encode())
+            text, _ = await self._planner.read(owner, plan)
+            sized_for = Plan.parse(text.encode())
         outdated = dict.fromkeys(self._outdated_sites(owner, plan, attempt), attempt)
         writes = await self._site_job_writes(owner, spec, plan, outdated, turns, suspend=False)
         if needs_claim:
@@ -425,7 +426,7 @@ class HubReconciler:
         """Return a coroutine for each site in `attempts` that applies its SiteJob with that attempt number."""
         if not attempts:
             return []
-        plan_text = await self._planner.text(owner, plan)
+        plan_text, unmasked = await self._planner.read(owner, plan)
         writes: list[Coroutine[Any, Any, object]] = []
         for site, attempt in attempts.items():
             manifest = resources.site_job(
@@ -438,6 +439,7 @@ class HubReconciler:
                 suspend=suspend,
                 turn=turns.get(site),
                 gpus=self._gpus(owner, spec, site),
+                unmasked=unmasked,
             )
             writes.append(self._client.apply(kinds.SITE_JOB, manifest))
         return writes

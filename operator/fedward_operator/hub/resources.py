@@ -208,6 +208,7 @@ def site_job(
     suspend: bool,
     turn: Turn | None = None,
     gpus: int | None = None,
+    unmasked: str = "",
 ) -> Manifest:
     """Return the SiteJob of one site; `plan` is its text and digest, and `gpus` its share of `resources.gpu.upTo`."""
     text, digest = plan
@@ -238,6 +239,6 @@ def site_job(
         "namespace": naming.site_namespace(site),
         "name": naming.site_job(owner.name, owner.namespace),
         "labels": {**owner_labels(owner), naming.LABEL_SIDE: "hub", **continues},
-        "annotations": (turn or Turn()).annotations,
+        "annotations": (turn or Turn()).annotations | ({naming.UNMASKED: unmasked} if unmasked else {}),
     }
     return kinds.SITE_JOB.manifest(metadata, spec=document)

@@ -425,6 +425,7 @@ class Membership:
                 naming.OFFER: json.dumps({**offer, **expires}, separators=(",", ":")),
                 naming.STATISTICS: statistics,
                 naming.CPU_FALLBACK: json.dumps(policy is not None and policy.cpu_fallback),
+                naming.SCHEDULE: policy.schedule.model_dump_json(by_alias=True) if policy and policy.schedule else "",
                 naming.TRUSTED: self._trusted,
             },
         }

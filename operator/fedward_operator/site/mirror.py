@@ -106,6 +106,8 @@ class Mirror:
             labels.pop(naming.LABEL_INITIAL_JOB, None)
             labels |= select(copy.labels, (naming.LABEL_INITIAL_JOB,))
         annotations = {naming.HUB_UID: source.uid, naming.HUB_GENERATION: str(source.generation)}
+        if source.unmasked:
+            annotations[naming.UNMASKED] = source.unmasked
         verdict = conditions.find(source.status.get("conditions") or (), "Admitted") or {}
         if copy.was_declined if copy else verdict.get("reason") == reasons.DECLINED:
             annotations[naming.DECLINED_BEFORE] = "true"

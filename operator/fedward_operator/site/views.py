@@ -43,6 +43,7 @@ class SiteJobView:
         was_declined: a person had refused the job before the hospital lost its copy.
         approved_study: the annotation with which the approver has approved the job's whole study.
         kept_from: the uid of a deleted SiteJob, if this one is no job and only keeps the approval of its study.
+        unmasked: the hub's code for why the job's updates are not masked.
     """
 
     name: str
@@ -64,6 +65,7 @@ class SiteJobView:
     was_declined: bool = False
     approved_study: str = ""
     kept_from: str = ""
+    unmasked: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +151,7 @@ def view_site_job(item: SiteJobDict) -> SiteJobView:
         was_declined=naming.DECLINED_BEFORE in annotations,
         approved_study=annotations.get(naming.APPROVED_STUDY, ""),
         kept_from=annotations.get(naming.KEPT_STUDY, ""),
+        unmasked=annotations.get(naming.UNMASKED, "")[:64],
     )
 
 

@@ -34,6 +34,16 @@ class _Rule(Frozen):
         return False
 
     @property
+    def needs_only_the_sum(self) -> bool:
+        """Whether the rule can work with masked updates."""
+        return False
+
+    @property
+    def turns_masking_off(self) -> bool:
+        """Whether a job rules out secure aggregation. A plan never says that; it only lacks `secure`."""
+        return False
+
+    @property
     def exponent(self) -> float:
         """The power to which a site's training cases are raised to give its weight."""
         return 1
@@ -51,12 +61,17 @@ class _Rule(Frozen):
 class _WeightedMean(_Rule):
     """A rule that needs nothing but the weighted sum of the updates."""
 
-    # Left out where it is not set, so that sites of the version before can read the plan.
-    secure: bool = Field(
-        False,
-        exclude_if=lambda value: not value,
-        description="Secure aggregation (Bonawitz et al., 2017): the hub receives only the sum of the updates",
-    )
+    # No default: the API server would store it in the job, and it depends on the job's sites.
+    secure: (
+        Annotated[
+            bool,
+            Field(
+                description="Secure aggregation (Bonawitz et al., 2017): the hub receives only the sum of the updates. "
+                "If left out, it is on wherever it can work"
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     weight_exponent: (
         Annotated[
             float,
@@ -78,7 +93,15 @@ class _WeightedMean(_Rule):
     @property
     def is_secure(self) -> bool:
         """Whether the hub receives only the sum of the updates."""
-        return self.secure
+        return bool(self.secure)
+
+    @property
+    def needs_only_the_sum(self) -> bool:
+        return True
+
+    @property
+    def turns_masking_off(self) -> bool:
+        return self.secure is False
 
 
 class FedAvg(_WeightedMean):

@@ -99,14 +99,14 @@ def test_a_saved_job_and_another_order_of_the_sites_give_the_same_plan(study):
 
 @pytest.mark.parametrize("study", STUDIES)
 def test_defaults_and_limits_change_only_themselves(study):
-    settings = {"aggregation.secure": False, "rounds.deadline": "1000h", "rounds.quorum": "75%", "seed": 7}
+    settings = {"rounds.deadline": "1000h", "rounds.quorum": "75%", "seed": 7}
     assert study.changed_by(settings) == {"rounds.deadlineS", "rounds.quorum", "seed"}
 
 
 @pytest.mark.parametrize("study", STUDIES)
 def test_a_protection_without_noise_keeps_the_training(study):
     of_masks = {"aggregation.secure", "training.weightCap"}
-    assert study.changed_by({"aggregation.secure": True}) <= of_masks
+    assert study.changed_by({"aggregation.secure": False}) == of_masks
     # A fine-tuned classifier lists the statistics for the checks among the tensors that travel.
     of_checks = {"training.predictionChecks", "training.coarseProfile", "model.trainable"}
     # A filter can leave a head uncalibrated, so the validation patients choose its threshold.
@@ -116,7 +116,7 @@ def test_a_protection_without_noise_keeps_the_training(study):
 
 
 def test_a_secure_sum_counts_all_cases_of_a_large_site():
-    assert Study("pictures", (5000, 1700, 300)).given({"aggregation.secure": True}).plan.weight_cap is None
+    assert Study("pictures", (5000, 1700, 300)).plan.weight_cap is None
 
 
 @pytest.mark.parametrize(

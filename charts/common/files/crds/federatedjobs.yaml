@@ -943,7 +943,8 @@ spec:
                     description: Which of them
                   secure:
                     type: boolean
-                    description: 'Secure aggregation (Bonawitz et al., 2017): the hub receives only the sum of the updates'
+                    description: 'Secure aggregation (Bonawitz et al., 2017): the hub receives only the sum of the updates.
+                      If left out, it is on wherever it can work'
                   weightExponent:
                     type: number
                     minimum: 0

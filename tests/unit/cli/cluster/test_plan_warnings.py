@@ -35,4 +35,4 @@ def test_a_warning_is_shown_once_beside_a_readable_plan(tmp_path, monkeypatch, k
 
     assert done.exit_code == 0
     assert done.stderr.count("the cause") == times
-    assert list(yaml.safe_load(done.stdout)) == ["plan"]
+    assert list(yaml.safe_load(done.stdout)) == ["plan", "secureAggregation"]
