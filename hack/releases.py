@@ -1,7 +1,7 @@
-"""Earlier releases, unpacked from git history, for benchmarks and for tests of upgrades and of stored data.
+"""Earlier releases, unpacked from git history, for benchmarks, tests of upgrades, and samples of stored data.
 
-subprocess.run([sys.executable, "-c", ...], env=releases.environment("6f818f8"))
-subprocess.run([*releases.FEDWARD, "run", ...], env=releases.environment("6f818f8"))
+subprocess.run([sys.executable, "-c", ...], env=releases.environment(releases.RELEASES[-1]))
+subprocess.run([*releases.FEDWARD, "run", ...], env=releases.environment(releases.RELEASES[-1]))
 """
 
 import io

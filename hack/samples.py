@@ -5,12 +5,10 @@ The release must be in `hack.releases`. Only its `fedward` command is used, so t
 
 import csv
 import json
-import os
 import shutil
 import signal
 import subprocess
 import sys
-from importlib.metadata import distribution
 from pathlib import Path
 
 import nibabel
@@ -18,7 +16,7 @@ import numpy as np
 
 from hack import releases
 from hack.dicom_files import write_rtstruct, write_series
-from hack.freezing import NEUTRAL, freeze, origin
+from hack.freezing import freeze, origin
 from hack.kube.waiting import wait_until
 
 ROUNDS = 4
@@ -63,13 +61,7 @@ class Release:
     """The `fedward` command of a release."""
 
     def __init__(self, version: str) -> None:
-        # An unpacked release would otherwise record the version that is installed.
-        installed = distribution("fedward")
-        metadata = NEUTRAL / "metadata" / version / "fedward.dist-info/METADATA"
-        metadata.parent.mkdir(parents=True, exist_ok=True)
-        metadata.write_text((installed.read_text("METADATA") or "").replace(installed.version, version.split()[-1], 1))
         self.environment = releases.environment(releases.VERSIONS[version])
-        self.environment["PYTHONPATH"] += f"{os.pathsep}{metadata.parents[1]}"
         self.environment["CUDA_VISIBLE_DEVICES"] = "-1"
 
     def run(self, folder: Path, *arguments: str) -> None:

@@ -151,7 +151,7 @@ def _candidate(files: Sequence[Path], patient: str, data: Path) -> Candidate:
         return Candidate(patient, patient, "unused")
     relative = Path(os.path.relpath(files[0], data))
     name = relative.as_posix()
-    # Cohorts up to 0.11 have only size and time. `with_contents` adds what decides in later ones.
+    # A stored cohort may have only size and time. `with_contents` adds what decides in all others.
     versions = [(status.st_size, status.st_mtime_ns) for status in (path.stat() for path in files if path.exists())]
     label = f"{name} {versions[1:]}" if versions[1:] else ""
     aliases = tuple(_names_in(relative))

@@ -106,7 +106,7 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     declarations = _declarations(job.data, job)
     given = recognise(cases, patients, declarations)
     enrolment = _enrolment(job.data, has_test(job), is_external(job), bool(job.plan["data"].get("fold")))
-    # A cohort of a release up to 0.5 has the program's names, and keeps its split.
+    # A stored cohort that has the program's names keeps its split.
     members = enrolment.count_members(each.named for each in given)
     is_earlier = enrolment.count_members(each.own for each in given) > members
     if is_earlier:
@@ -143,7 +143,7 @@ def _are_allowed(
         if part != "unused":
             return True
         if has_program_names:
-            # A cohort of a release up to 0.5 keeps its own split.
+            # A stored cohort that has the program's names keeps its own split.
             return True
         if not has_cohort:
             return False

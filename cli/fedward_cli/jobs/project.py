@@ -1,7 +1,6 @@
 """Package a training program that is part of a larger project, whose top folder `--root` names.
 
-A generated entry file in that folder starts the program. To a site the job is therefore an ordinary script, which sites
-on earlier releases can run too.
+A generated entry file in that folder starts the program. To a site the job is therefore an ordinary script.
 """
 
 from __future__ import annotations

@@ -154,7 +154,7 @@ class CombinedEvaluation:
         if not site:
             gained = {name for name in gained if has_overall_gain(name, self._sites, self._regions)}
         if self._thresholds:
-            gained.discard(ACCURACY)  # sites of version 0.3 compare it at 0.5
+            gained.discard(ACCURACY)  # a site may have compared it at a probability of 0.5
         return found + [self._gain(site, name, parts) for name in sorted(gained)]
 
     def _has_counted_at_thresholds(self, part: SiteEvaluation) -> bool:

@@ -69,7 +69,7 @@ def selective_sites(name: str, sites: Mapping[str, SiteEvaluation], regions: Seq
     silent = {site: each for site, each in silent.items() if not _has_only_dice(each)}
     reporting = [each for each in sites.values() if each.has_score(name)]
     if measure in (PRECISION, FALSE_LESIONS) and any(_may_lack_label(each, name) for each in reporting):
-        # At a site of 0.9 without the label, the number of patients with a false positive decides about all scores.
+        # At a site without the label, the number of patients with a false positive may decide about all scores.
         return list(silent)
     return [site for site, each in silent.items() if _may_select_clinical_score(name, each, regions)]
 

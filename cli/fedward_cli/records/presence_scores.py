@@ -1,6 +1,6 @@
 """Give the Dice of the cases that have a region, and the false-positive rate of the others, for one split.
 
-A site without `minCases` sends the sums of both. For any other site, and for one before version 0.12, they are derived
+A site without `minCases` sends the sums of both. Where those sums are missing, both are derived
 from the counts of the scores that it sends anyway. A figure that does not follow from these exactly is unknown.
 """
 

@@ -287,7 +287,7 @@ class Classification(TaskRecord):
     def classes_beside_other_targets(self) -> list[str]:
         """Return the classes of the targets that have more than two classes, named as in the scores.
 
-        The result is empty if the model has only one target. With several targets, sites of version 0.3 count such a
+        The result is empty if the model has only one target. With several targets, a site may have counted such a
         class as predicted if its probability is above 0.5, and not when it is the most probable.
         """
         return [key for key, target in self._scored() if len(target.classes) > 2 and len(self.targets) > 1]

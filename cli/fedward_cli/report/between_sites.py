@@ -45,7 +45,7 @@ def differences(split: SplitScores, result: Result) -> Iterator[str]:
         if (each.split, each.metric) == (split.split, metric) and each.label in labels
     ]
     if small := sum(score.patients is not None and score.patients < FEWEST_PATIENTS for score in scores):
-        # The result of an earlier release has counted such sites too.
+        # A stored result may have counted such sites too.
         found = [each for each in found if each.sites <= len(scores) - small]
     if not found:
         yield "It is not known how much of this variation is due to chance."

@@ -168,6 +168,6 @@ def _missing_clinical_scores(board: list[SplitScores], result: Result) -> Iterat
     if result.regions and not all(split.get("", metric) for split in tests for metric in CLINICAL):
         yield (
             "Sensitivity, precision, volume error or a lesion-wise score is missing. These need fully annotated "
-            "masks and version 0.9 or newer at the site. A site may also withhold them because of noise, minCases or "
+            "masks, and runs before version 0.9 lack them. A site may also withhold them because of noise, minCases or "
             "maxMetrics; they are then only in its own cases.csv."
         )

@@ -244,7 +244,7 @@ def overlap_of(split: Split, result: Result) -> OverlapState | None:
     if "unknown" in of_sites:
         return "unknown"
     if is_external and None in of_sites and result.network and result.network.has_initial_weights:
-        # Neither a cluster nor a release before 0.10 compares these patients with those of the initial weights.
+        # Not every run, and no job on a cluster, compares these patients with those of the initial weights.
         return "unknown"
     return None
 

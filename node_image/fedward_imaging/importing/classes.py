@@ -54,7 +54,7 @@ class Subject:
         patient: the patient's pseudonym.
         date: the study's date.
         source: the path of the case's first DICOM file.
-        header: the result of `header_values`; empty if a release up to 0.10 last saw the case's files.
+        header: the result of `header_values`; empty if the case's last import did not record them.
     """
 
     case: str

@@ -66,7 +66,7 @@ class Declarations:
             return read_description(folder / DESCRIPTION)
         if document := state.setting(MERGED):
             return parse_description(folder, document)
-        # Releases up to 0.5 stored the file as it was before their import.
+        # The state may have the file as it was before the last import.
         outdated = ("channel_names", "labels", "targets")
         document = {key: value for key, value in state.setting("description").items() if key not in outdated}
         document["undrawn"] = list(self._earlier.undrawn)

@@ -139,10 +139,10 @@ def _store_classes(
     subjects = output.subjects()
     state = output.state
     given: dict[str, Cells] = state.setting("cells") if cells else {}
-    if cells and not given and state.is_newer_than(output.folder / TABLE):  # releases up to 0.5 did not store them
+    if cells and not given and state.is_newer_than(output.folder / TABLE):  # a state may lack them
         given = dict(cells)
     # For each case, the pseudonyms of its last table's name and of the cases in that table.
-    # Releases up to 0.10 stored none.
+    # A state may have none.
     origins: dict[str, str] = state.setting("origins")
     if table:
         joined = table.match(subjects, report)

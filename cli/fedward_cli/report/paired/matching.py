@@ -51,7 +51,7 @@ def _is_same_case(one: ScoredCase, other: ScoredCase) -> bool:
     if one.content and other.content:
         return one.content == other.content
     if one.member and other.member and one.member.case == other.member.case and one.member.image and other.member.image:
-        # One run continues the other and has its key, so even the fingerprints of an earlier release can be compared.
+        # One run continues the other and has its key, so fingerprints of any form can be compared.
         return (one.member.image, one.member.label) == (other.member.image, other.member.label)
     return one.data.is_same_as(other.data)
 
