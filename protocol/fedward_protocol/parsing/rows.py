@@ -1,4 +1,8 @@
-"""Turn the text of a user's table into rows, and find its header and its delimiter."""
+"""Turn the text of a user's table into rows, and find its header and its delimiter.
+
+The header decides on the delimiter. The sniffers of `csv` and CleverCSV judge by all rows, and so take the commas
+within a column of coordinates for it.
+"""
 
 from __future__ import annotations
 

@@ -53,10 +53,10 @@ def load_texts(text: str) -> Any:
     if len(text) > _OF_LISTS.nbytes:
         raise YamlError(f"is larger than {_OF_LISTS.nbytes >> 20} MiB")
     try:
-        with warnings.catch_warnings(action="ignore"):
-            _Limits(_OF_LISTS).check(_text_reader().parse(text))
-            return _text_reader().load(text)
-    except (YAMLError, AssertionError, TypeError) as error:
+        # The versions of YAML differ only in the types of values, and this parser is far faster than the one for 1.2.
+        _Limits(_OF_LISTS).check(yaml.parse(text, yaml.CBaseLoader))
+        return yaml.load(text, yaml.CBaseLoader)  # noqa: S506 - it builds only texts
+    except yaml.YAMLError as error:
         raise InvalidYamlError("is not YAML") from error
 
 
@@ -98,12 +98,6 @@ def _reader() -> YAML:
     return reader
 
 
-def _text_reader() -> YAML:
-    reader = YAML(typ="base", pure=True)
-    reader.allow_duplicate_keys = True
-    return reader
-
-
 def _place(mark: Any) -> str:
     return f"line {mark.line + 1}, column {mark.column + 1}"
 
@@ -138,17 +132,21 @@ class _Limits:
                 raise type(error)(f"{_place(event.start_mark)}: {error}") from None
 
     def _take(self, event: Any) -> None:
-        if isinstance(event, events.CollectionStartEvent):
+        if isinstance(event, events.CollectionStartEvent | yaml.CollectionStartEvent):
             self._check_depth(1)
-            self._anchors.pop(event.anchor, None)
-            self._open.append(_Node(event.anchor, is_map=isinstance(event, events.MappingStartEvent), depth=1))
-        elif isinstance(event, events.CollectionEndEvent):
+            self._anchors.pop(event.anchor or "", None)
+            self._open.append(
+                _Node(
+                    event.anchor, is_map=isinstance(event, events.MappingStartEvent | yaml.MappingStartEvent), depth=1
+                )
+            )
+        elif isinstance(event, events.CollectionEndEvent | yaml.CollectionEndEvent):
             self._add(self._open.pop())
-        elif isinstance(event, events.ScalarEvent):
+        elif isinstance(event, events.ScalarEvent | yaml.ScalarEvent):
             if self._rules.is_for_kubectl and not event.style and re.fullmatch(r"[-+]?0[0-9]+", event.value):
                 raise YamlError(f"kubectl reads {event.value} as octal; remove the leading zero, or add quotes")
             self._add(_Node(event.anchor, event.value, characters=len(event.value)))
-        elif isinstance(event, events.AliasEvent):
+        elif isinstance(event, events.AliasEvent | yaml.AliasEvent):
             if event.anchor not in self._anchors:
                 cause = f"the alias *{event.anchor} has no complete anchor before it"
                 raise InvalidYamlError(f"{cause}; add quotes if it is text")

@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Folder, Unused
-from fedward_imaging.datasets.description import DESCRIPTION, find_description
+from fedward_imaging.datasets.description import DESCRIPTION, find_description, parse_description
+from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns
 from fedward_imaging.datasets.discovery.unlabelled import scan_files
 from fedward_imaging.datasets.files import walk
@@ -213,7 +214,14 @@ def _paths(folder: Folder, files: Sequence[Path]) -> dict[str, Any]:
         cases = [replace(case, classes={}) for case in folder.cases if case.images]
     else:
         cases = [replace(case, classes={CLASS: name}) for case in folder.cases for name in case.classes.values()]
-    return checked_patterns(description.folder, cases, files)
+    fields = checked_patterns(description.folder, cases, files)
+    healthy = {case.image_files for case in folder.cases if case.is_blank}
+    if fields and healthy:
+        described = described_cases(parse_description(description.folder, fields), files)
+        if healthy - {case.image_files for case in described.cases}:
+            # Whoever copied these patterns would lose the healthy scans that lie elsewhere.
+            return {}
+    return fields
 
 
 def _files_of(cases: Iterable[Case]) -> list[Path]:

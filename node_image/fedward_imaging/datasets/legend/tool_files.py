@@ -10,8 +10,9 @@ from pathlib import Path
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.legend.declared import BACKGROUND
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.parsing.rows import read_rows
+from fedward_protocol.parsing.rows import find_delimiter, read_rows
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.spreadsheets import plain_cell
 
 NAME_LISTS = ("label_names.txt", "class_names.txt")
 """The file names of LabelMe's lists, which have a label's name on each line, for the values from 0."""
@@ -86,7 +87,7 @@ def value_lists(masks: Iterable[Path], files: Iterable[Path]) -> dict[Path, dict
     lists = {}
     for path in near:
         if path.parent in places and path.name.lower().endswith(_ROBOFLOW_LIST):
-            lists[path] = _roboflow_names(_without_comments(path))
+            lists[path] = _roboflow_names(read_text(path, Reason.DATASET_FORMAT_UNKNOWN))
         elif path.parent in places:
             with suppress(RefusedError):  # nothing shows that it lists labels
                 lists[path] = _snap_names(_without_comments(path))
@@ -100,12 +101,23 @@ def _snap_names(lines: list[str]) -> dict[int, str]:
     return {value: name for value, name in names.items() if value and name not in ("", f"Label {value}")}
 
 
-def _roboflow_names(lines: list[str]) -> dict[int, str]:
-    header = re.match(r'"?pixel value"?\s*?([,;\t])', lines[0], re.IGNORECASE) if lines else None
-    if not header:
+def _roboflow_names(text: str) -> dict[int, str]:
+    """Return the names by value in Roboflow's list, whose header is "Pixel Value, Class"."""
+
+    def is_heading(cell: str) -> bool:
+        return cell.lower() == "pixel value"
+
+    found = read_rows(text, find_delimiter(text, is_heading), checks_quotes=False)
+    rows = [list(map(plain_cell, cells)) for _, cells in found]
+    header = next((cells for cells in rows if any(map(is_heading, cells))), None)
+    if header is None:
         return {}
-    rows = [cells for _, cells in read_rows("\n".join(lines[1:]), header[1], checks_quotes=False)]
-    names = {int(row[0]): row[1].strip() for row in rows if len(row) > 1 and re.fullmatch(r"\d{1,5}\s*", row[0])}
+    of_values = next(position for position, cell in enumerate(header) if is_heading(cell))
+    of_names = next((position for position, cell in enumerate(header) if cell.lower() == "class"), of_values + 1)
+    names = {}
+    for cells in rows:
+        if len(cells) > max(of_values, of_names) and (value := re.fullmatch(r"(\d{1,5})([.,]0+)?", cells[of_values])):
+            names[int(value[1])] = cells[of_names]
     return {value: name for value, name in names.items() if value and name}
 
 

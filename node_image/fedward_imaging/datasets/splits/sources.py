@@ -33,6 +33,7 @@ from fedward_imaging.datasets.splits.proposals import (
     proposed_splits,
     resolve,
 )
+from fedward_imaging.datasets.splits.split_names import is_container
 from fedward_imaging.datasets.unread.nested_descriptions import nested_description_notices
 from fedward_imaging.datasets.unread.search import unread_description_notices
 from fedward_imaging.datasets.words import folders_of
@@ -160,7 +161,7 @@ def _folder_patients(
     if are_collections and len(distinct) < patient_folders.MANY_PATIENTS:
         raise competing("folders that are named like years or centres may hold one patient each, or many", choices)
     if may_be_portions:
-        if len(folders) > level:
+        if len(folders) > level and not is_container(folders[level]):
             choices.append(f"{setting('patientFolder', level + 1)} if {folders[level]} is one")
         raise competing("numbered folders with many scans may hold one patient each, or many", choices)
     return proposals, notice_about(

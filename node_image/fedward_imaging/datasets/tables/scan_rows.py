@@ -15,6 +15,7 @@ from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table, TableError
 from fedward_imaging.datasets.tables.table_search import readable_tables, table_split
+from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -73,6 +74,6 @@ def _scan_rows(table: Table, index: RowIndex, description: Description) -> ScanR
     split_columns = {
         position
         for position, name in enumerate(table.columns)
-        if position == layout.split or columns.has_role(name, columns.PERHAPS_SPLIT)
+        if position == layout.split or has_role(name, columns.PERHAPS_SPLIT)
     }
     return ScanRows(table, rows, split_columns, is_named_for_split=split is not None)

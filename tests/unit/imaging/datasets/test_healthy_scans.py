@@ -3,7 +3,9 @@
 import pytest
 from tests.unit.imaging.datasets.paired_files import lay_out
 from tests.unit.imaging.datasets.sites import declare, nnunet
+from typer.testing import CliRunner
 
+from fedward_cli.main import app
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.refusals import at_site
 from fedward_imaging.datasets.selection import Selection
@@ -64,3 +66,13 @@ def test_healthy_scans_may_lie_in_their_own_folder(tmp_path, folder, are_cases):
     lay_out(tmp_path, folder + "/P{n}.png", "", HEALTHY)
     declare(tmp_path, missingMasks="empty")
     assert healthy(tmp_path) == ({"P14", "P15", "P16", "P17"} if are_cases else set())
+
+
+def test_the_check_shows_no_patterns_that_would_lose_the_healthy_scans(tmp_path):
+    lay_out(tmp_path, "images/Lesion/P{n}.png", "masks/Lesion/P{n}.png", ILL)
+    lay_out(tmp_path, "images/No_lesion/P{n}.png", "", HEALTHY)
+    assert "scanPath" in CliRunner().invoke(app, ["data", "check", str(tmp_path)]).stdout.partition("example")[0]
+    declare(tmp_path, missingMasks="empty")
+    shown = CliRunner().invoke(app, ["data", "check", str(tmp_path)]).stdout
+    assert "8 usable" in shown
+    assert "scanPath" not in shown

@@ -8,7 +8,7 @@ import tomllib
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
@@ -204,10 +204,10 @@ def _in_text(text: str, ending: str) -> list[Block]:
 def _by_parser(text: str, lines: Sequence[str], ending: str) -> list[Block] | None:
     """Return the blocks of JSON, JSON Lines, TOML or YAML, or None if the text is none of these."""
     if text.lstrip().startswith(("{", "[")):
-        with _unless_invalid_json():
-            return list(_in_document(parse_json(text, allows_repeats=True)))
-        with _unless_invalid_json():
-            return list(_in_document([parse_json(line, allows_repeats=True) for line in lines]))
+        if whole := _parse_all([text]):
+            return list(_in_document(whole[0]))
+        if records := _parse_all(lines):
+            return list(_in_document(records))
     if ending == ".toml":
         with suppress(tomllib.TOMLDecodeError):
             return list(_in_document(tomllib.loads(text)))
@@ -220,15 +220,14 @@ def _by_parser(text: str, lines: Sequence[str], ending: str) -> list[Block] | No
     return None
 
 
-@contextmanager
-def _unless_invalid_json() -> Iterator[None]:
-    """Pass over a mistake in JSON, after which another reading may fit, but not over a limit."""
+def _parse_all(texts: Sequence[str]) -> list[Any]:
+    """Parse JSON texts. After a mistake there are no values, and another reading may fit; past a limit none does."""
     try:
-        yield
+        return [parse_json(text, allows_repeats=True) for text in texts]
     except TooDeepError:
         raise
     except JsonError:
-        pass
+        return []
 
 
 def _in_document(value: Any, keys: tuple[str, ...] = ()) -> Iterator[Block]:
