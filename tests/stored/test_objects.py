@@ -10,7 +10,7 @@ from tests.stored import frozen
 from tests.unit.operator.schemas import fields, schema_of
 from tests.unit.operator.site.conftest import VOLUME, bare_policy, policy
 
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.crds import KINDS
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.site.statistics_store import StatisticsStore
@@ -61,8 +61,8 @@ def test_an_old_field_of_a_policy_means_the_new_one(old, new):
     text = json.dumps({"datasets": [{"name": "brats", "volume": VOLUME}], **old})
     assert SitePolicySpec.model_validate_json(text, strict=True) == bare_policy(**old) == bare_policy(**new)
     assert bare_policy(**new) != bare_policy()
-    assert deprecated.warnings({"spec": old})
-    assert not deprecated.warnings({"spec": new})
+    assert migrations.warnings({"spec": old})
+    assert not migrations.warnings({"spec": new})
 
 
 def test_stored_defaults_of_old_fields_do_not_override_new_ones():

@@ -28,7 +28,7 @@ from fedward_cli.local.processes import TRAINER, check_trainer_installed, enviro
 from fedward_cli.privacy.wording import masking_state
 from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_cli.terminal.plan_screen import plan_screen
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.masking import Unmasked
@@ -222,7 +222,7 @@ def _missing_packages(job: JobFile) -> str | None:
 def notes(job: JobFile) -> list[str]:
     """Return notes on a job's deprecated or ineffective fields, its missing files, and checks that need a hub."""
     spec = job.job.spec
-    found = [line for document in job.documents for line in deprecated.warnings(document)]
+    found = [line for document in job.documents for line in migrations.warnings(document)]
     found += _scores_left_out(spec)
     found += file_notes(job)
     if unused := unused_gpus_warning(spec):

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel
 
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.common import API_VERSION
 from fedward_operator.api.job import (
     AGGREGATOR_CLAIM,
@@ -139,12 +139,12 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
 
     For most of the `undefaulted` fields, leaving the field out counts as equal to stating its default.
     """
-    if path in deprecated.IGNORED:
+    if path in migrations.IGNORED:
         return "true"
     new = f"self.{path}"
     old = f"oldSelf.{path}"
     equal = _same_aggregation(schema) if path == _AGGREGATION else f"{new} == {old}"
-    if _overlaps(path, (*undefaulted, *deprecated.IGNORED)) and _is_section(schema):
+    if _overlaps(path, (*undefaulted, *migrations.IGNORED)) and _is_section(schema):
         equal = " && ".join(_same(each, f"{path}.{name}", undefaulted) for name, each in schema["properties"].items())
     elif _overlaps(path, undefaulted) and "default" in schema:
         # A stored job may contain the default, and the same manifest must still be able to replace it.
@@ -367,7 +367,7 @@ def definition(kind: CustomResource) -> Schema:
     }
     _remove_defaults(schema["properties"]["spec"], "spec", kind.undefaulted)
     if kind.spec is SitePolicySpec:
-        deprecated.add_to_policy_schema(schema["properties"]["spec"])
+        migrations.add_to_policy_schema(schema["properties"]["spec"])
     if "required" not in schema["properties"]["spec"]:
         schema["properties"]["spec"]["default"] = {}
     for path, rules in kind.rules.items():

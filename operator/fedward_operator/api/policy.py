@@ -10,7 +10,7 @@ from zoneinfo import available_timezones
 
 from pydantic import AfterValidator, Field, StringConstraints, model_validator
 
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.common import (
     ApiVersion,
     ExtendedResource,
@@ -463,7 +463,7 @@ class SitePolicySpec(Resource):
     @model_validator(mode="before")
     @classmethod
     def _accept_deprecated_names(cls, spec: Any) -> Any:
-        return deprecated.current_policy(spec)
+        return migrations.current_policy(spec)
 
     @model_validator(mode="after")
     def _check_sharing(self) -> SitePolicySpec:

@@ -197,7 +197,7 @@ def view_site(item: FederatedSiteDict) -> SiteView:
 
 def _view_account(item: Manifest) -> AccountView:
     metadata = item["metadata"]
-    # Release 0.5 wrote no annotation. The API server's clock may be ahead of the one that dated the certificate.
+    # An account may lack the annotation. The API server's clock may be ahead of the one that dated the certificate.
     created = datetime.fromisoformat(metadata["creationTimestamp"]) - _MAX_CLOCK_ERROR
     joined = conditions.read_time((metadata.get("annotations") or {}).get(naming.JOINED)) or created
     is_of_a_chart = LABEL_COMPONENT in (metadata.get("labels") or {})

@@ -13,7 +13,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_operator import naming, reasons
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.api.turn import Turn
@@ -93,7 +93,7 @@ class HubReconciler:
             await self._delete_site_jobs(key, except_uid=None)
             await self._remove_finalizer(metadata)
             return None
-        if job["spec"].get("managedBy", deprecated.OPERATOR) != deprecated.OPERATOR:
+        if job["spec"].get("managedBy", migrations.OPERATOR) != migrations.OPERATOR:
             return None  # another controller manages this job
 
         try:
@@ -520,8 +520,8 @@ class HubReconciler:
 
     async def _remove_finalizer(self, metadata: Manifest) -> None:
         finalizers = metadata.get("finalizers", ())
-        if deprecated.FINALIZER in finalizers:
-            others = [finalizer for finalizer in finalizers if finalizer != deprecated.FINALIZER]
+        if migrations.FINALIZER in finalizers:
+            others = [finalizer for finalizer in finalizers if finalizer != migrations.FINALIZER]
             changes = {"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": others}}
             await self._client.patch(kinds.FEDERATED_JOB, metadata["namespace"], metadata["name"], changes)
 

@@ -10,7 +10,7 @@ from datetime import datetime
 from pydantic import ValidationError
 
 from fedward_operator import naming, reasons
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.api.policy_status import InspectedDataset, LastStatistics, SharedDataset
 from fedward_operator.conditions import ConditionState, StatusWriter, show_time
@@ -106,7 +106,7 @@ class PolicyReconciler:
             else:
                 results, again_s = await self._inspect(policy, spec)
                 results = _with_shared(spec, results)
-                outdated = "; ".join(deprecated.warnings({"spec": policy.spec}))
+                outdated = "; ".join(migrations.warnings({"spec": policy.spec}))
                 offered = [each for each in results if each.reason != reasons.TERMS_ENDED]
                 findings = [ready_condition(spec, outdated), datasets_condition(offered, spec.datasets)]
                 findings.append(opt_outs_condition(offered))

@@ -7,7 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from fedward_operator import reasons
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.common import CamelCase, Conditions, Resource, Sentence, Sha256, Timestamp
 from fedward_operator.api.job.trainers import Image, PodTemplate, Resources
 from fedward_protocol.job_token import Approval
@@ -85,7 +85,7 @@ class DiskInStatus(Resource):
     shortage: Sentence | None = Field(None, description="Cause and remedy, if the training scans may not fit")
 
 
-class SiteJobStatus(deprecated.SiteJobStatusFields):
+class SiteJobStatus(migrations.SiteJobStatusFields):
     """The site's decision, and the state of its trainer."""
 
     observed_generation: int = Field(0, ge=0, description="Generation that this status describes")

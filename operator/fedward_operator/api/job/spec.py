@@ -5,10 +5,18 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any, Literal
 
-from pydantic import BaseModel, Field, ValidationInfo, ValidatorFunctionWrapHandler, field_validator, model_validator
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+    ValidationInfo,
+    ValidatorFunctionWrapHandler,
+    field_validator,
+    model_validator,
+)
 from pydantic.alias_generators import to_camel
 
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.common import ApiVersion, Duration, Labels, Metadata, PositiveDuration, Quorum, Resource
 from fedward_operator.api.job.model import ModelSource
 from fedward_operator.api.job.tracking import Tracking
@@ -16,6 +24,7 @@ from fedward_operator.api.job.trainers import Image, PodTemplate, Resources
 from fedward_protocol.plan import (
     Aggregation,
     Data,
+    Encoding,
     Evaluation,
     FedAvg,
     FedAvgM,
@@ -86,7 +95,16 @@ MUTABLE = ("suspend", "activeDeadlineSeconds", "ttlSecondsAfterFinished")
 """Fields of a job that may change after its plan is made, because they are not in the plan."""
 
 
-class FederatedJobSpec(deprecated.JobFields):
+class TransportSpec(Resource):
+    """How updates are encoded and sent."""
+
+    model_config = ConfigDict(from_attributes=True)
+
+    encoding: Encoding = Field("fp32", description="How numbers are written in an update; fp16, bf16 and int8 round")
+    compression: Literal["none", "zstd"] = Field("none", description="How chunks are compressed")
+
+
+class FederatedJobSpec(migrations.JobFields):
     """Specification of a FederatedJob."""
 
     model: ModelSource = Field(description="Model to train")
@@ -109,7 +127,7 @@ class FederatedJobSpec(deprecated.JobFields):
         Privacy(), description="Filters that gateways run over each update; the site's required filters run after them"
     )
     evaluation: Evaluation = Field(Evaluation(), description="How models are evaluated")
-    transport: deprecated.TransportSpec = Field(deprecated.TransportSpec(), description="How updates are encoded")
+    transport: TransportSpec = Field(TransportSpec(), description="How updates are encoded")
     tracking: Tracking | None = Field(None, description="Experiment trackers")
     resources: Resources = Field(Resources(), description="Resources of one trainer")
     pod_template: PodTemplate = Field(PodTemplate(node_selector={}), description="Preferences for the trainer's pod")

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, StringConstraints, model_validator
 
-from fedward_operator.api import deprecated
+from fedward_operator.api import migrations
 from fedward_operator.api.common import LabelKey, Labels, LabelValue, Quantity, Resource
 from fedward_operator.api.job.model import ConfigMapName
 from fedward_protocol.plan import is_unset
@@ -18,7 +18,7 @@ Image = Annotated[
 UP_TO_TOO_LOW = "upTo is below count, which is the fewest GPUs that a trainer needs"
 
 
-class Gpu(deprecated.GpuFields):
+class Gpu(migrations.GpuFields):
     """GPUs of one trainer."""
 
     count: int = Field(1, ge=0, le=16, description="Number of GPUs; the site's policy selects their kind")

@@ -1,7 +1,7 @@
-"""Deprecated fields of the custom resources, and what each means today.
+"""The migration of stored custom resources: their deprecated fields, and what each means today.
 
-They stay in the CustomResourceDefinitions, because the API server silently removes stored fields that a definition
-lacks: a policy would lose its filters.
+These fields stay in the CustomResourceDefinitions, because the API server silently removes stored fields that a
+definition lacks: a policy would lose its filters.
 """
 
 from __future__ import annotations
@@ -9,12 +9,11 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any
 
-from pydantic import ConfigDict, Field
+from pydantic import Field
 
 from fedward_operator.api.common import ExtendedResource, Resource, Sha256
-from fedward_protocol.plan import Encoding
 
 OPERATOR = "fedward.io/operator"
 """The value of `managedBy` that means this operator."""
@@ -49,15 +48,6 @@ class SiteJobStatusFields(Resource):
     """Deprecated fields of a SiteJob's status."""
 
     approved_digest: Sha256 | None = Field(None, description="Deprecated, see approval. Digest of what was approved")
-
-
-class TransportSpec(Resource):
-    """How updates are encoded and sent."""
-
-    model_config = ConfigDict(from_attributes=True)
-
-    encoding: Encoding = Field("fp32", description="How numbers are written in an update; fp16, bf16 and int8 round")
-    compression: Literal["none", "zstd"] = Field("none", description="How chunks are compressed")
 
 
 @dataclass(frozen=True, slots=True)
