@@ -96,6 +96,7 @@ class Observed:
         members: the sites in the plan that are members of the federation, and when they joined, in Unix seconds.
         with_gpu: the sites whose trainers get a GPU.
         skewed: cause and remedy for each site that gets no job, because its release is too far from the hub's.
+        is_masked: whether the plan has secure aggregation.
     """
 
     spec: FederatedJobSpec
@@ -117,6 +118,7 @@ class Observed:
     members: Mapping[str, int] = field(default_factory=dict)
     with_gpu: frozenset[str] = frozenset()
     skewed: Mapping[str, str] = field(default_factory=dict)
+    is_masked: bool = False
 
     @property
     def dismissed(self) -> frozenset[str]:

@@ -85,10 +85,24 @@ class Planner:
         self._client, self._caches, self._federation = client, caches, federation
         self._stored: dict[Key, tuple[str, str]] = {}
         """By job: the uid of its ConfigMap, which is immutable, and the digest of the plan in it."""
+        self._masked: set[Key] = set()
+
+    def is_masked(self, key: Key) -> bool:
+        """Return whether a running job's plan has secure aggregation, which its spec need not state."""
+        return key in self._masked
+
+    def _note(self, owner: Owner, uid: str, text: str) -> None:
+        """Keep what later passes need of a plan that was read or written, without the plan itself."""
+        self._stored[owner.key] = uid, _digest(text)
+        self._masked.discard(owner.key)
+        with suppress(ValidationError):  # a changed plan is reported by its digest
+            if Plan.parse(text.encode()).aggregation.is_secure:
+                self._masked.add(owner.key)
 
     def forget(self, key: Key) -> None:
         """Drop what is kept about a deleted job."""
         self._stored.pop(key, None)
+        self._masked.discard(key)
 
     async def ensure_plan(
         self, owner: Owner, spec: FederatedJobSpec, status: FederatedJobStatusDict
@@ -140,7 +154,7 @@ class Planner:
             return None
         if (found["metadata"].get("labels") or {}).get(naming.LABEL_UID) != owner.uid:
             return Problem(reasons.NAME_TAKEN, f'the ConfigMap "{name}" belongs to something else; delete or rename it')
-        self._stored[owner.key] = found["metadata"]["uid"], _digest(found["data"]["plan.json"])
+        self._note(owner, found["metadata"]["uid"], found["data"]["plan.json"])
         return dict(found["data"])
 
     async def _store(self, owner: Owner, spec: FederatedJobSpec, files: Mapping[str, str]) -> None:
@@ -148,7 +162,7 @@ class Planner:
         losses = write_losses(Plan.parse(files["plan.json"].encode()), spec.image)
         manifest["metadata"].setdefault("annotations", {})[naming.PRIVACY_LOSS] = losses
         stored = await self._client.apply(kinds.CONFIG_MAP, manifest, force=False)
-        self._stored[owner.key] = stored["metadata"]["uid"], _digest(files["plan.json"])
+        self._note(owner, stored["metadata"]["uid"], files["plan.json"])
 
     async def _restore(self, owner: Owner, spec: FederatedJobSpec, known: PlanReference) -> PlanReference:
         """Recreate the deleted ConfigMap of a plan, or mark the plan as lost if its exact bytes cannot be recovered."""

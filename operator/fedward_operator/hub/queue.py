@@ -98,7 +98,7 @@ def _patience(seen: Observed, admitting: Sequence[str], quorum: int) -> timedelt
     """
     states = [seen.site_jobs[site].state for site in admitting if seen.connected.get(site)]
     expected = sum(state == reasons.TRAINING or state in waiting.ON_ITS_WAY for state in states)
-    return waiting.PATIENCE if seen.spec.aggregation.is_secure and _serves(seen) and expected >= quorum else PATIENCE
+    return waiting.PATIENCE if seen.is_masked and _serves(seen) and expected >= quorum else PATIENCE
 
 
 def _order(seen: Observed) -> str | None:
@@ -143,7 +143,7 @@ def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> dat
     before = conditions.read_time(seen.status.get("stalledSince"))
     if not _serves(seen):
         return before or seen.now
-    if seen.progress is not None and seen.progress.state == "Aggregating" and not seen.spec.aggregation.is_secure:
+    if seen.progress is not None and seen.progress.state == "Aggregating" and not seen.is_masked:
         return None
     # A site's operator and its trainer connect separately, and either one shows that the site is there.
     attending = {site.name for site in seen.progress.sites if site.state == "Training"} if seen.progress else set()

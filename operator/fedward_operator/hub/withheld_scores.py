@@ -98,6 +98,8 @@ class Outlook:
         fewest = secure_quorum(able) if plan.aggregation.is_secure else plan.aggregation.fewest_updates
         if able >= fewest:
             remedy = f"remove {listed(unable)} from the job, and keep rounds.quorum at {able} or below"
+        elif plan.aggregation.is_secure and able:
+            remedy = f"replace {listed(unable)} with larger sites, or train without them and without secure aggregation"
         else:
             remedy = f"replace {listed(unable)} with larger sites, because this job needs at least {fewest}"
         statement = f"the job cannot reach its quorum of {plan.rounds.quorum}, because {self._cannot_train(unable)}"

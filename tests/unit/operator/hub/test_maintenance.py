@@ -93,7 +93,7 @@ def test_sites_count_while_their_trainers_exit():
 
 
 def test_a_secure_job_keeps_its_slots_while_a_pool_adds_a_node():
-    secure = spec(aggregation={"secure": True}, rounds={"count": 5, "quorum": 3})
+    masked = {"spec": spec(rounds={"count": 5, "quorum": 3}), "is_masked": True}
     job = SimulatedJob().started()
     for minutes, state, demand in (
         (0, "GpuUnschedulable", Demand.NEEDED),
@@ -103,7 +103,7 @@ def test_a_secure_job_keeps_its_slots_while_a_pool_adds_a_node():
     ):
         parts = site_jobs(site_job("east", state=state))
         waiting = progress("Waiting", east="Absent")
-        job.after(60 * minutes, spec=secure, aggregator=JOB, pods=[READY], site_jobs=parts, progress=waiting)
+        job.after(60 * minutes, **masked, aggregator=JOB, pods=[READY], site_jobs=parts, progress=waiting)
         assert {turn.demand for turn in standing_of(job.seen).turns.values()} == {demand}
 
 
