@@ -68,7 +68,7 @@ class Choice(Record):
 class Configuration(Record):
     """`configuration.json`: the spec of an automatic job as the user gave it, and as it was completed."""
 
-    schema_version: int = 2
+    schema_version: int = 3
     given: dict[str, Any]
     spec: dict[str, Any]
     choices: tuple[Choice, ...]
@@ -77,6 +77,10 @@ class Configuration(Record):
 
     def is_for(self, given: dict[str, Any]) -> bool:
         """Return whether these are the fields for which the choices were made."""
+        if self.schema_version <= 2 and given.get("aggregation", {}).get("secure") is False:
+            # Such a file omits this field, because it was the default then.
+            rule = {name: value for name, value in given["aggregation"].items() if name != "secure"}
+            given = given | {"aggregation": rule}
         if self.schema_version == 1 and "aggregation" in given:
             # Such a file states the algorithm also where it was only the default.
             given = given | {"aggregation": {"algorithm": "FedAvg"} | given["aggregation"]}

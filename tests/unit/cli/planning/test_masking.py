@@ -9,6 +9,7 @@ from fedward_cli.jobs.loading import changed_job, load_job
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.local.plan import plan_with_masking
 from fedward_cli.main import app
+from fedward_cli.records import Configuration
 from fedward_cli.study.pages import as_text
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import of_file
@@ -94,3 +95,10 @@ def test_the_cap_of_a_plan_for_version_0_12_is_shown():
     plan = plan_for().model_copy(update={"sites": SITES, "rounds": rounds, "aggregation": FedAvg(secure=True)})
 
     assert "1,024 training cases" in plan_with_masking(plan, None)["secureAggregation"]
+
+
+@pytest.mark.parametrize(("version", "is_same_job"), [(2, True), (3, False)])
+def test_only_version_0_12_did_not_record_that_a_job_turns_masks_off(version, is_same_job):
+    stored = Configuration(schema_version=version, given={"aggregation": {}}, spec={}, choices=())
+
+    assert stored.is_for({"aggregation": {"secure": False}}) == is_same_job
