@@ -16,6 +16,7 @@ from fedward_cli.local.processes import SERVICES
 from fedward_cli.terminal.view import View
 from fedward_node.gateway.audit_log.audit import verify
 from fedward_protocol.tensors import read_tensors
+from fedward_server.journal import read_events
 
 pytestmark = pytest.mark.process
 
@@ -56,7 +57,7 @@ def _processes():
                 continue
 
 
-AGGREGATION = (("aggregation.secure=false",), ("aggregation.secure=true",))
+AGGREGATION = (("aggregation.secure=false",), ("aggregation.secure=true", "model.script.args=[--growing]"))
 
 
 @pytest.fixture(scope="module")
@@ -76,6 +77,8 @@ def undisturbed(tmp_path_factory, share):
 
 
 def test_secure_aggregation_gives_the_same_model_within_fixed_point_error(undisturbed):
+    journal = undisturbed(AGGREGATION[1]).parent / "run/aggregator/journal.db"
+    assert [event.round for event in read_events(journal) if event.kind == "MaskingRepeated"] == [1, 2, 3]
     plain, secure = (read_tensors(undisturbed(settings)) for settings in AGGREGATION)
     for name, values in plain.items():
         np.testing.assert_allclose(secure[name], values, atol=1e-4)

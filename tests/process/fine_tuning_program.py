@@ -41,4 +41,4 @@ if __name__ == "__main__":
         task.load(model)
         for name in ("head", "own", "late") if task.round >= 3 else ("head", "own"):
             model[name] += step(federation.site + name, task.round)
-        task.submit(model, 100, {"dice": task.round / 10 if task.trains else 1.0})
+        task.submit(model, 10**8 if "--many" in sys.argv else 100, {"dice": task.round / 10 if task.trains else 1.0})

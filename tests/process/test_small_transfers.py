@@ -87,6 +87,14 @@ def test_the_masks_of_the_last_release_cancel_todays(tmp_path):
     assert [updates[site].nbytes for site in SITES] == pytest.approx([23 * HEAD_NBYTES] * 3, rel=0.001)
 
 
+@pytest.mark.extended
+def test_an_image_of_the_last_release_takes_part_in_a_repeated_masking(tmp_path):
+    model, updates = run_mixed(tmp_path, ["trainer-north"], "aggregation.secure=true", "model.script.args=[--many]")
+    check_model(model, SITES)
+    assert updates["north"].masking is not None
+    assert "MaskingRepeated" in {event.kind for event in read_events(model.parents[1] / "journal.db")}
+
+
 def test_a_secure_job_counts_a_tied_tensor_once_and_downloads_it_once_in_int8(tmp_path):
     settings = (*SETTINGS, "aggregation.secure=true", "transport.encoding=int8", "model.trainable=[head, tied, late]")
     result = federate(tmp_path, overrides=settings, program=PROGRAM)

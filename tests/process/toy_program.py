@@ -6,6 +6,7 @@ programs of the tests run it with their own `work`.
 
 import hashlib
 import os
+import sys
 from collections.abc import Callable
 
 import numpy as np
@@ -34,6 +35,8 @@ def work(model: Model, site: str, task: fedward.Task) -> int:
     drawn = np.random.default_rng(seed)
     for values in model.values():
         values += drawn.standard_normal(values.shape, dtype=np.float32) * np.float32(0.01)
+    if "--growing" in sys.argv:
+        return CASES * 1000 ** (task.round + 1)  # each masked round is then repeated
     return CASES
 
 

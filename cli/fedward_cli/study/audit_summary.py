@@ -158,7 +158,8 @@ class Summary:
             period.updates += 1
             period.update_bytes += facts["nbytes"]
             period.spent_epsilon = facts.get("spent_epsilon") or None
-            protection.add_update(facts)
+            if "charged_as" not in facts:  # otherwise the same noisy values were masked again
+                protection.add_update(facts)
             if not facts.get("reported_epsilon"):
                 self._unbounded.add(period.dataset)
             period.spent_delta = protection.terms.get("spent_delta") if period.spent_epsilon else None
