@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import mmap
 import shutil
 import warnings
+from collections.abc import Sequence
 from pathlib import Path
 
+from fedward_protocol.tensors import Values
+
 _FOLDER = "fedward-checkpoints"
+_HOLDS_WEIGHTS = "holds-weights"
+_SOUGHT_TENSORS = 3
+_SOUGHT_VALUES = 16
 SCHEDULE_FOLLOWS_JOB = "schedule-follows-job"
 """The name of an empty file in the state folder of a program whose schedule adapts to added rounds."""
 
@@ -56,8 +63,31 @@ class Checkpoints:
         for old in self._earlier()[:-1]:
             _delete(old)
 
+    def note_weights(self, trained: Sequence[Values]) -> None:
+        """Record whether the draft holds the model's `trained` tensors, and not just an optimiser or a schedule.
+
+        It is searched for their bytes, which PyTorch, safetensors, NumPy and HDF5 store as they are. Compressed or
+        converted values are not found.
+        """
+        # The values of a bias have the same order in every memory format.
+        simplest = sorted(trained, key=lambda values: (values.ndim, -values.size))[:_SOUGHT_TENSORS]
+        samples = [values.ravel()[:_SOUGHT_VALUES].tobytes() for values in simplest]
+        files = (path for path in (self.draft, *self.draft.rglob("*")) if path.is_file() and path.stat().st_size)
+        if any(_contains(file, samples) for file in files):
+            (self._folder / _HOLDS_WEIGHTS).touch()
+
+    def may_restore_weights(self) -> bool:
+        """Return whether there is a checkpoint to resume from, in which the program saves its weights."""
+        return bool(self._earlier()) and (self._folder / _HOLDS_WEIGHTS).exists()
+
     def _earlier(self) -> list[Path]:
         return sorted(path for path in self._folder.glob("round-*") if path < self._kept)
+
+
+def _contains(file: Path, samples: Sequence[bytes]) -> bool:
+    with file.open("rb") as opened, mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        # An optimiser's state has zeros too.
+        return any(content.find(sample) >= 0 for sample in samples if any(sample))
 
 
 def _delete(path: Path) -> None:

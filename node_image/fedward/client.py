@@ -52,20 +52,20 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     current = job()
     if current.initial is not None:  # the program runs at the hub
         first, left_out = _first_model(model, current)
-        unexchanged = _warn_of_unexchanged(model, current)
+        unexchanged = _check_unexchanged(model, current)
         write_tensors(current.initial, first, _first_header(model, first, current, unexchanged))
         write_roles(model, left_out)
         sys.exit(0)
 
     if current.socket is None:  # the program runs alone
         first, _ = _first_model(model, current)
-        _warn_of_unexchanged(model, current)
+        _check_unexchanged(model, current)
         federation: Federation = _Alone(current, first, training_cases, validation_cases, skipped_cases)
     else:
         federation = Federation(current, training_cases, validation_cases, skipped_cases)
     federation._model = model
     if current.plan["model"].get("script"):
-        # The first `Task.load` compares them, to warn before it overwrites values that the site has set.
+        # The first `Task.load` compares them, so that it overwrites no values that the site has set.
         federation._buffers = copy_buffers(model)
     return federation
 
@@ -83,8 +83,12 @@ def _first_model(model: Model, current: Job) -> tuple[Arrays, list[str]]:
     return first, left_out
 
 
-def _warn_of_unexchanged(model: Model, current: Job) -> UnexchangedTensors:
-    """Warn of the model's integer and boolean tensors, and return their names."""
+def _check_unexchanged(model: Model, current: Job) -> UnexchangedTensors:
+    """Warn of the model's integer and boolean tensors, and return their names.
+
+    Raises:
+        RefusedError: `model.initial` has other values for some of them.
+    """
     if current.plan["model"].get("network"):
         # Those of the built-in networks are constants, and `fedward predict` restores them.
         return UnexchangedTensors()

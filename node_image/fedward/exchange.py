@@ -15,6 +15,7 @@ from typing import Any
 
 import numpy as np
 
+from fedward.checkpoints import Checkpoints
 from fedward.job_file import Job
 from fedward.models import (
     Arrays,
@@ -30,7 +31,6 @@ from fedward.models import (
     unwrapped,
 )
 from fedward.submissions import REPEATED_REMEDY, Submissions
-from fedward_protocol.advice import Advice
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.files import FileDigest, digest_file, refusing_when_full
 from fedward_protocol.normalisation import local_tensors, with_valid_variances
@@ -43,50 +43,10 @@ from fedward_protocol.text import listed
 UNCHANGED = "unchanged-"
 """The prefix of the empty files that mark rounds in which no weight changed, for `fedward run` to report."""
 UNCHANGED_REMEDY = "train whenever task.trains is true, after task.load(), and submit that same model"
-NOT_LOADED = "not-loaded"
-"""The name of an empty file in the state folder of a program that has answered a task without its weights."""
-NOT_LOADED_WARNING = Advice(
-    "the program answered a task without task.load(), so it used weights of its own, and those scores were left out",
-    "call task.load(model) first in every task",
-)
-NOT_RELOADED = "not-reloaded"
-"""The name of such a file for a program that has resumed from a checkpoint, and loaded no weights after that."""
-NOT_RELOADED_WARNING = Advice(
-    "the program got a checkpoint and did not call task.load() after it; if that checkpoint holds weights, the site "
-    "trained on from its own model instead of the federation's",
-    "call task.load(model) after resuming and before training",
-)
-NO_PROXIMAL_TERM = "no-proximal-term"
-"""The name of such a file for a program that has trained without the penalty that the job sets."""
-NO_PROXIMAL_TERM_WARNING = Advice(
-    "the job sets training.proximal, but the program never called task.proximal_term(), so this is not FedProx unless "
-    "the program has a penalty of its own",
-    "add task.proximal_term(model) to the loss",
-)
 NOT_FINITE = "metrics-not-finite"
 """The name of a file in the state folder that lists the metrics which were not finite in the latest validation."""
 
 _SHA256 = re.compile("[0-9a-f]{64}")
-OVERWRITTEN = "buffers-overwritten"
-"""The name of a file in the state folder that lists the buffers whose values of the site `task.load` has replaced."""
-
-
-def overwritten_warning(names: Iterable[str]) -> Advice:
-    """Return the warning about buffers that a program has set at a site, and that loading has then replaced."""
-    return Advice(
-        f"the program set {listed(names)} after fedward.connect(), but task.load() replaced the site's values by the "
-        "global model's",
-        "keep a site's own values outside the model, or in a buffer with persistent=False",
-    )
-
-
-def warn_of_changed_buffers(model: Model, before: Arrays, state: Path) -> None:
-    """Warn once of each buffer that the program has set since `copy_buffers`, and that loading is about to replace."""
-    file = state / OVERWRITTEN
-    known = file.read_text(encoding="utf-8").splitlines() if file.exists() else []
-    if names := [name for name in changed_buffers(model, before) if name not in known]:
-        warnings.warn(overwritten_warning(names), stacklevel=4)
-        file.write_text("\n".join([*known, *names]), encoding="utf-8")
 
 
 def tensor_settings(current: Job) -> ModelSettings:
@@ -126,8 +86,8 @@ class Exchange:
         self._update_format: Mapping[str, Any] | None = fields.get("update_format")
         self._contributed_round: int = fields.get("contributed_round", 0)
         self._best_round: int = fields.get("best_round", 0)
-        self._is_loaded = False
-        self._may_have_own_weights = False
+        self._loaded: Model | None = None
+        self._checkpoints: Checkpoints | None = None  # those that the program has opened since it last loaded
         self._anchor: dict[str, Any] = {}
         self.round: int = fields["round"]
         self.trains: bool = fields["trains"]
@@ -139,8 +99,8 @@ class Exchange:
         if any(map(self._stays_local, weights)):
             weights |= self._read_local()
         load_into(model, weights)
-        self._is_loaded = True
-        self._may_have_own_weights = False
+        self._loaded = model
+        self._checkpoints = None
 
     def _received(self) -> Arrays:
         return with_valid_variances(TensorFile(self._model).tensors())
@@ -153,45 +113,57 @@ class Exchange:
             return f"{digest} {digest_file(local_files[-1]).digest.hex()}"
         return digest
 
-    def check_buffers(self, model: Model, at_connect: Arrays) -> None:
-        """Warn if `load` would replace values that the program has given its buffers since `connect`."""
-        if self._model_round or self._may_have_own_weights:
-            # A restarted program may have restored the buffers from a checkpoint.
-            return
-        warn_of_changed_buffers(model, at_connect, self._job.state)
+    def check_buffers(self, model: Model, before: Arrays) -> None:
+        """Refuse to train if `load` would replace values that the program has given its buffers since `before`.
 
-    def expect_reload(self) -> None:
-        """Note that the program resumes from a checkpoint, which may replace the weights that it has loaded."""
-        self._may_have_own_weights = True
+        Only the first round is checked, because later a program may have restored them from a checkpoint.
+        """
+        if self._model_round or not self._job.plan["rounds"]["count"]:
+            return
+        if names := changed_buffers(model, before):
+            detail = f"the program set {listed(names)} after fedward.connect(), and the global model would replace that"
+            remedy = "keep a site's own values outside the model, or in a buffer with persistent=False"
+            raise RefusedError(Reason.TRAINING_FAILED, detail, remedy)
+
+    def expect_reload(self, checkpoints: Checkpoints) -> None:
+        """Note that the program may resume from a checkpoint, which can replace the weights that it has loaded."""
+        self._checkpoints = checkpoints
+
+    def inspect_checkpoint(self) -> None:
+        """Find out whether the program has saved its weights, unless it loads the global ones after resuming anyway."""
+        if self._checkpoints is None or self._loaded is None:
+            return
+        received = self._received()
+        trained = arrays_since(self._loaded, received)
+        shared = (name for name in trained.keys() & received.keys() if not self._stays_local(name))
+        changed = [name for name in sorted(shared) if not np.array_equal(trained[name], received[name])]
+        self._checkpoints.note_weights([trained[name] for name in changed])
 
     def check_training(self) -> None:
-        """Warn if the program may have trained from its own weights, or without the job's proximal term."""
-        if self._may_have_own_weights:
-            self._warn(NOT_RELOADED, NOT_RELOADED_WARNING)
+        """Refuse a program that may have trained from its own weights, or has ignored the job's proximal term."""
+        if self._checkpoints is not None and self._checkpoints.may_restore_weights():
+            detail = "the program's checkpoint holds the site's own weights, and task.load() was not called after it"
+            raise RefusedError(Reason.TRAINING_FAILED, detail, "call task.load(model) after resuming, before training")
         plan = self._job.plan
-        has_used_proximal_term = bool(self._anchor)
         # The built-in training loops add the term themselves.
-        if plan["model"].get("script") and plan["training"]["proximal"] and not has_used_proximal_term:
-            self._warn(NO_PROXIMAL_TERM, NO_PROXIMAL_TERM_WARNING)
+        ignores_proximal_term = plan["model"].get("script") and plan["training"]["proximal"] and not self._anchor
+        if ignores_proximal_term and self.round == 1:  # later, nobody could remove the setting
+            detail = "the job sets training.proximal, but the program never called task.proximal_term()"
+            remedy = "add task.proximal_term(model) to the loss, or remove training.proximal"
+            raise RefusedError(Reason.TRAINING_FAILED, detail, remedy)
 
     def note_not_finite(self, metrics: Iterable[str]) -> None:
         """Store which metrics of a validation are not finite, for `fedward run` to report if no site has them."""
         (self._job.state / NOT_FINITE).write_text("\n".join(metrics), encoding="utf-8")
 
-    def check_loaded(self, model: Model) -> bool:
-        """Return whether `model` got the round's global weights, and warn if it did not.
+    def check_loaded(self, model: Model) -> None:
+        """Refuse the results of a `model` that did not get the round's global weights.
 
         It got them if the program has called `load`, or if its tensors equal the global ones anyway.
         """
-        if self._is_loaded or self._has_received_weights(model):
-            return True
-        self._warn(NOT_LOADED, NOT_LOADED_WARNING)
-        return False
-
-    def _warn(self, marker: str, advice: Advice) -> None:
-        """Warn in the site's log, and leave the file by which `fedward run` repeats the warning."""
-        warnings.warn(advice, stacklevel=4)
-        (self._job.state / marker).touch()
+        if self._loaded is None and not self._has_received_weights(model):
+            detail = "the program answered a task without task.load(), so it used weights of its own"
+            raise RefusedError(Reason.TRAINING_FAILED, detail, "call task.load(model) first in every task")
 
     def _has_received_weights(self, model: Model) -> bool:
         if not arrays_of(model):

@@ -19,7 +19,7 @@ from fedward_protocol.profiles import PROFILES, SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tasks import built_in_task
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, has_covariance
-from fedward_protocol.unexchanged_tensors import UnexchangedTensors
+from fedward_protocol.unexchanged_tensors import UnexchangedTensors, describe_lost
 
 _COPY = "from the job that trained it, copy"
 _NAMING_FIELDS = ("initialOutputs", "initialChannels", "initialTargets")
@@ -75,7 +75,11 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
 
 
 def find_unexchanged(model: Model, initial: Path | None) -> UnexchangedTensors:
-    """Name a model's integer and boolean tensors, and those among them that have other values in the file `initial`."""
+    """Name a model's integer and boolean tensors.
+
+    Raises:
+        RefusedError: some have other values in the file `initial`, which would never reach the sites.
+    """
     own = unexchanged_tensors(model)
     pretrained = read_integers(initial) if own and initial else {}
     lost = []
@@ -84,7 +88,10 @@ def find_unexchanged(model: Model, initial: Path | None) -> UnexchangedTensors:
         spellings = [other for other in pretrained if f".{plain_name(other)}".endswith(f".{plain_name(name)}")]
         if spellings and not np.array_equal(values, pretrained[min(spellings, key=len)]):
             lost.append(name)
-    return UnexchangedTensors(names=tuple(own), lost=tuple(lost))
+    if lost:
+        advice = describe_lost(lost)
+        raise RefusedError(Reason.TRAINING_FAILED, advice.statement, advice.remedy)
+    return UnexchangedTensors(names=tuple(own))
 
 
 def describe_left_out(names: Sequence[str]) -> str:

@@ -100,7 +100,8 @@ class Task:
         """Copy the global weights into the model, in place; tensors named by `model.local` get this site's own values.
 
         Raises:
-            RefusedError: the model's tensors are not the federation's, or this site's own values are lost.
+            RefusedError: the model's tensors are not the federation's, this site's own values are lost, or the
+                program has set a buffer since `connect`.
         """
         if self._federation._buffers:
             self._exchange.check_buffers(model, self._federation._buffers)
@@ -117,11 +118,10 @@ class Task:
         checkpoints = Checkpoints(self._job.state, self.round)
         if self._federation._is_main:
             checkpoints.discard()
-        previous = checkpoints.previous()
-        if previous is not None:
-            self._exchange.expect_reload()
-        yield previous, checkpoints.draft
+        self._exchange.expect_reload(checkpoints)
+        yield checkpoints.previous(), checkpoints.draft
         if self._federation._is_main and self.trains:
+            self._exchange.inspect_checkpoint()
             checkpoints.keep()
 
     def progress(
@@ -194,8 +194,6 @@ class Task:
     ) -> None:
         """Return the trained model, and the metrics of the model that was received.
 
-        If the program has not called `load`, the metrics are those of another model, and are left out with a warning.
-
         Args:
             model: the trained model; not read where the task does not train.
             samples: number of training cases behind it, which decides its weight, up to `training.weightCap`.
@@ -207,8 +205,8 @@ class Task:
 
         Raises:
             RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1 or above
-                `federation.training_cases`, `evaluation.metric` is not among the metrics, or the task was submitted
-                before.
+                `federation.training_cases`, `evaluation.metric` is not among the metrics, the task was submitted
+                before, or the program has left out `load` or the job's `proximal_term`.
         """
         if self._is_answered:
             detail = f"the program called task.submit() twice in round {self.round}; call it once, with all results"
@@ -218,8 +216,8 @@ class Task:
 
         metrics = self._of_the_right_split(metrics or {})
         used = model if self.trains else self._federation._model
-        if (self.trains or metrics) and not self._exchange.check_loaded(used):
-            metrics = {}
+        if self.trains or metrics:
+            self._exchange.check_loaded(used)
         means = self._means(metrics)
         if isinstance(metrics, Scores) and self._scores_file:
             # minCases, intervals and erasure must go by the hospital's patients.

@@ -6,7 +6,7 @@ job on a cluster too. The first model is created without data, so they cannot de
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from pydantic import BaseModel, ValidationError
 
@@ -19,12 +19,22 @@ INITIAL_VALUES_LOST = "InitialValuesLost"
 _KEY = "fedward.unexchanged"
 
 
+def describe_lost(names: Iterable[str]) -> Advice:
+    """Return cause and remedy for tensors that have other values in `model.initial` than in the program's model."""
+    return Advice(
+        f"the values of {listed(names)} in model.initial do not reach the sites, because integer and boolean tensors "
+        "are not exchanged, and the program builds other values",
+        "load them in the program, from a file in the job's image, or store them as floating-point tensors",
+    )
+
+
 class UnexchangedTensors(BaseModel, frozen=True):
     """The names of a model's integer and boolean tensors.
 
     Attributes:
         names: all of them, except the step counters of batch normalisation.
-        lost: those that have other values in `model.initial` than in the program's model.
+        lost: those that have other values in `model.initial` than in the program's model. Only stored models
+            have any, because such a job is refused.
     """
 
     names: tuple[str, ...] = ()
@@ -48,12 +58,7 @@ class UnexchangedTensors(BaseModel, frozen=True):
     def warnings(self) -> Iterator[tuple[str, Advice]]:
         """Yield the code and the text of each warning, the graver one first."""
         if self.lost:
-            statement = (
-                f"the pretrained values of {listed(self.lost)} are lost, so the sites use another network than "
-                "model.initial: integer and boolean tensors are not exchanged, and the program builds other values"
-            )
-            remedy = "load them in the program, from a file in the job's image, or store them as floating-point tensors"
-            yield INITIAL_VALUES_LOST, Advice(statement, remedy)
+            yield INITIAL_VALUES_LOST, describe_lost(self.lost)
         others = [name for name in self.names if name not in self.lost]
         if others:
             statement = (

@@ -5,7 +5,7 @@ import pytest
 from safetensors.numpy import save_file
 from tests.process.frameworks.sites import Site, installed, preloaded
 
-from fedward.exchange import OVERWRITTEN
+from fedward_protocol.reasons import RefusedError
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.thorough]
 
@@ -16,20 +16,31 @@ def versions(request, tmp_path_factory):
         yield
 
 
-@pytest.mark.parametrize(
-    ("framework", "hook", "first_round"),
-    [("lightning", "setup", 2), ("lightning", "start", 1), ("transformers", "start", 2)],
-)
-async def test_a_buffer_that_a_hook_sets_is_replaced_with_a_warning(tmp_path, framework, hook, first_round):
-    site = Site(tmp_path, framework, buffer=hook)
+def site_that_sets_a_buffer(folder, framework, hook):
+    site = Site(folder, framework, buffer=hook)
     site.write_first_model()
-    save_file(site.model(0) | {"class_weight": np.ones(1, "f4")}, tmp_path / "0.safetensors")
+    save_file(site.model(0) | {"class_weight": np.ones(1, "f4")}, folder / "0.safetensors")
+    return site
+
+
+@pytest.mark.parametrize(
+    ("framework", "hook"), [("lightning", "setup"), ("lightning", "start"), ("transformers", "start")]
+)
+async def test_a_buffer_that_a_hook_sets_is_refused(tmp_path, framework, hook):
+    site = site_that_sets_a_buffer(tmp_path, framework, hook)
 
     async with site.running():
-        await site.train(first_round, start=0)
+        with pytest.raises(RefusedError, match="persistent=False"):
+            await site.train(1)
 
-    assert site.model(first_round)["class_weight"] == 1
-    assert (site.state / OVERWRITTEN).read_text() == "class_weight"
+
+async def test_a_job_that_has_begun_with_such_a_hook_goes_on_with_the_global_buffer(tmp_path):
+    site = site_that_sets_a_buffer(tmp_path, "lightning", "setup")
+
+    async with site.running():
+        await site.train(2, start=0)
+
+    assert site.model(2)["class_weight"] == 1
 
 
 @pytest.mark.parametrize(

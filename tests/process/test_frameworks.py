@@ -11,7 +11,6 @@ from tests import releases
 from tests.process.frameworks.sites import Site, installed, preloaded
 
 from fedward import forkserver
-from fedward.exchange import OVERWRITTEN
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
@@ -64,8 +63,8 @@ async def test_one_site_equals_plain_training_and_reports_the_global_models_metr
 @pytest.mark.extended
 @both
 async def test_a_program_that_is_killed_in_every_round_still_equals_plain_training(tmp_path, framework):
-    site = Site(tmp_path, framework, weights_at_start=True, buffer="setup" if framework == "lightning" else "start")
-    site.train_plainly()  # without those hooks, whose values the global model replaces at every start
+    site = Site(tmp_path, framework, weights_at_start=True)
+    site.train_plainly()  # without that hook, whose values the global model replaces at every start
 
     for number in (1, 2, 3):
         async with site.running() as program:
@@ -76,7 +75,6 @@ async def test_a_program_that_is_killed_in_every_round_still_equals_plain_traini
     assert not (tmp_path / "returned.jsonl").exists()
     (warning,) = site.warnings()
     assert "model.initial" in warning
-    assert (site.state / OVERWRITTEN).read_text() == "class_weight"
 
 
 @pytest.mark.extended

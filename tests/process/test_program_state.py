@@ -8,7 +8,6 @@ from pathlib import Path
 import numpy as np
 import pytest
 from hack.forks import forked_programs
-from safetensors.numpy import save_file
 from tests.process.in_process import fedward
 from tests.process.started_programs import SMALL, round_of, started
 from tests.unit.node.factories import make_plan
@@ -66,18 +65,14 @@ def run(folder, program, *options, sites=("north",)):
     return printed, {finding.code: finding for finding in read_result(folder / "out").findings}
 
 
-def test_a_run_names_lost_tensors_repeated_weights_and_a_stored_schedule(tmp_path):
-    save_file({"codes": np.full(2, 7, "i1"), "order": np.arange(2), "w": np.zeros(1, "f4")}, tmp_path / "first")
-    options = [f"--set=model.initial.file={tmp_path / 'first'}"]
-    printed, findings = run(tmp_path, CARELESS, *options, "--rounds=2", sites=("north", "south"))
-    assert next(iter(findings)) == "InitialValuesLost"
-    assert re.findall("codes|order", findings["InitialValuesLost"].message) == ["codes"]
-    assert re.findall("codes|order", findings["TensorsNotExchanged"].message) == ["order"]
-    assert len(re.findall(r"values\s+of\s+codes", printed)) == 1
+def test_a_run_names_unexchanged_tensors_repeated_weights_and_a_stored_schedule(tmp_path):
+    printed, findings = run(tmp_path, CARELESS, "--rounds=2", sites=("north", "south"))
+    assert re.findall("codes|order", findings["TensorsNotExchanged"].message) == ["codes", "order"]
+    assert len(re.findall(r"codes,?\s+(and\s+)?order", printed)) == 1
     assert findings["WeightsRepeated"].sites == ("north",)
     assert "Continued" not in findings
 
-    _, findings = run(tmp_path, CARELESS, *options, "--rounds=3", sites=("north", "south"))
+    _, findings = run(tmp_path, CARELESS, "--rounds=3", sites=("north", "south"))
     assert "schedule of 2 rounds" in findings["Continued"].message
 
 

@@ -376,17 +376,16 @@ def test_a_masked_run_gives_the_plain_mean_and_names_a_metric_that_is_nan_everyw
     assert "fedward.classification()" in finding.remedy
 
 
-def test_sites_write_into_their_own_folders_and_the_run_names_a_programs_mistakes(tmp_path, monkeypatch):
+def test_sites_write_into_their_own_folders_and_the_run_names_a_module_that_is_left_behind(tmp_path, monkeypatch):
     (tmp_path / "code").mkdir()
     (tmp_path / "helpers.py").touch()
     text = SMALL.format(work="model['w'] += 1; print(federation.site.split('.')[0], file=open('last.pt', 'w'))")
-    (tmp_path / "code/train.py").write_text(text.replace("task.load(model)", "import helpers"))
+    (tmp_path / "code/train.py").write_text(text.replace("task.load(model)", "task.load(model); import helpers"))
     monkeypatch.chdir(tmp_path)
-    settings = ("sites.names=[north,south]", "rounds.count=1", "training.proximal=0.1")
+    settings = ("sites.names=[north,south]", "rounds.count=1")
     result = federate(tmp_path, overrides=settings, program=tmp_path / "code/train.py")
     assert sorted(path.read_text() for path in tmp_path.rglob("last.pt")) == ["north\n", "south\n"]
-    reasons = {problem.reason for problem in result.problems}
-    assert {"ModuleLeftBehind", "ModelNotLoaded", "ProximalTermUnused"} <= reasons
+    assert "ModuleLeftBehind" in {problem.reason for problem in result.problems}
 
 
 @pytest.mark.usefixtures("forked")

@@ -14,13 +14,9 @@ from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
 REASON = "ModelUnchanged"
-_NOT_LOADED = "ModelNotLoaded"
-_NOT_RELOADED = "ModelNotReloaded"
-_PROXIMAL_IGNORED = "ProximalTermUnused"
 _LEFT_BEHIND = "ModuleLeftBehind"
 _SHARED = "FilesShared"
 _REPEATED = "WeightsRepeated"
-_OVERWRITTEN = "BuffersOverwritten"
 _TRAINER_SETTINGS = "TrainerSettings"
 _SHOWN_ROUNDS = 5
 NAN_REMEDY = (
@@ -69,8 +65,8 @@ def likely_cause(plan: Plan) -> str:
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
     """Yield warnings about the sites' training programs, from the marker files in their state folders.
 
-    A program may have changed no weight, repeated its weights, not loaded the global model, lost its own values,
-    ignored a setting, imported modules that the job lacks, or changed files that all local sites share.
+    A program may have changed no weight, repeated its weights, ignored a setting, imported modules that the job lacks,
+    or changed files that all local sites share.
     """
     # The tracker's image lacks these modules.
     from fedward import exchange
@@ -86,15 +82,6 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
         if rounds := Submissions(state).repeated_rounds():
             statement = f"the program submitted the same weights as in an earlier round in {_name_rounds(rounds)}"
             yield Problem.of(_REPEATED, Advice(statement, REPEATED_REMEDY), site=site, round=rounds[0])
-        if (state / exchange.OVERWRITTEN).exists():
-            buffers = (state / exchange.OVERWRITTEN).read_text(encoding="utf-8").splitlines()
-            yield Problem.of(_OVERWRITTEN, exchange.overwritten_warning(buffers), site=site)
-        if (state / exchange.NOT_LOADED).exists():
-            yield Problem.of(_NOT_LOADED, exchange.NOT_LOADED_WARNING, site=site)
-        if (state / exchange.NOT_RELOADED).exists():
-            yield Problem.of(_NOT_RELOADED, exchange.NOT_RELOADED_WARNING, site=site)
-        if (state / exchange.NO_PROXIMAL_TERM).exists():
-            yield Problem.of(_PROXIMAL_IGNORED, exchange.NO_PROXIMAL_TERM_WARNING, site=site)
         for advice in read_notes(state):
             yield Problem.of(_TRAINER_SETTINGS, advice, site=site)
         yield from _of_working_folder(state, site)

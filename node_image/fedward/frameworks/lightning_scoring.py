@@ -12,13 +12,11 @@ from typing import Any
 
 from torch.utils.data import DataLoader, DistributedSampler
 
-from fedward.exchange import warn_of_changed_buffers
 from fedward.frameworks.checks import refuse
 from fedward.frameworks.notes import note
 from fedward.frameworks.overrides import do_nothing, replaced
 from fedward.frameworks.schedules import Snapshot
-from fedward.job_file import job
-from fedward.models import arrays_of, copy_buffers, load_into
+from fedward.models import arrays_of, load_into
 
 
 class Scorer:
@@ -111,9 +109,7 @@ class Scorer:
 
         def set_up(stage: str) -> None:  # noqa: ARG001
             weights = {name: values.copy() for name, values in arrays_of(self._model).items()}
-            buffers = copy_buffers(self._model)
             setup(stage=self._package.trainer.states.TrainerFn(wanted))
-            warn_of_changed_buffers(self._model, buffers, job().state)
             load_into(self._model, weights)  # also if `setup` has compiled a part, which renames its tensors
 
         with replaced(owner, setup=set_up if self._overrides(owner, "setup") else setup):

@@ -20,7 +20,6 @@ import torch
 
 from fedward.checkpoints import SCHEDULE_FOLLOWS_JOB
 from fedward.client import Federation
-from fedward.exchange import warn_of_changed_buffers
 from fedward.frameworks.checks import check_seed, refuse, warn_if_cut_short
 from fedward.frameworks.notes import note
 from fedward.frameworks.randomness import diverge
@@ -49,14 +48,14 @@ class _Loaded:
         self._checksums = Checksums(model)
         self._buffers = copy_buffers(model)
 
-    def warn_of_changes(self) -> None:
-        """Warn of the parameters and buffers that have changed, before the global model replaces them."""
+    def check_changes(self, task: Task) -> None:
+        """Warn of changed parameters, and refuse changed buffers, before the global model replaces them."""
         # A hook may also have replaced a whole part, for example by a pretrained one.
         now = named_like(dict(self._model.named_parameters()), self._parameters)
         if any(self._checksums.has_changed(now[name], self._parameters.get(name)) for name in now):
             statement = "the weights that the script sets in its hooks are replaced by the global model"
             note("initial-weights", statement, "set them before fedward.connect(), or use model.initial")
-        warn_of_changed_buffers(self._model, self._buffers, job().state)
+        task._exchange.check_buffers(self._model, self._buffers)
 
 
 def lacks_cases(federation: Federation, *, tests: bool) -> bool:
@@ -123,7 +122,7 @@ class Rounds:
         if self.task.round == 1:
             check_seed()
         if self._loaded is not None:
-            self._loaded.warn_of_changes()
+            self._loaded.check_changes(self.task)
         if self.task.round > 1 and self._previous is None:
             statement = "a site had no checkpoint of an earlier round, so its optimiser started again"
             note("checkpoint", statement, "unless the site has joined late, give it a state volume")
@@ -135,7 +134,7 @@ class Rounds:
     def undo_start_hooks(self) -> None:
         """Load the global model again, once after `start`, because the script's hooks for that moment follow ours."""
         if self._loaded is not None:
-            self._loaded.warn_of_changes()
+            self._loaded.check_changes(self.task)
             self._loaded = None
             self.task.load(self._model)
 

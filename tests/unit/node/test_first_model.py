@@ -93,7 +93,7 @@ def test_another_network_or_a_layer_that_would_stay_random_is_refused(connect, t
 @pytest.mark.torch
 @pytest.mark.parametrize("file_format", ["safetensors", "pytorch"])
 @pytest.mark.parametrize("prefix", ["", "module."])
-def test_the_first_model_names_its_integer_tensors_and_those_whose_pretrained_values_are_lost(
+def test_the_first_model_names_its_integer_tensors_and_is_refused_if_their_pretrained_values_are_lost(
     connect, tmp_path, file_format, prefix
 ):
     import torch
@@ -108,10 +108,14 @@ def test_the_first_model_names_its_integer_tensors_and_those_whose_pretrained_va
 
     save = save_file if file_format == "safetensors" else torch.save
     save({prefix + name: tensor for name, tensor in build(7).state_dict().items()}, tmp_path / "weights")
-    with pytest.raises(SystemExit):
+    with pytest.raises(RefusedError, match="values of codes in"):
         connect(build(0), weights=tmp_path / "weights")
-    found = UnexchangedTensors.read(Layout.read(tmp_path / "first"))
-    assert (found.names, found.lost) == (("codes", "mask"), ("codes",))
+
+    model = build(7)
+    model.num_batches_tracked.zero_()
+    with pytest.raises(SystemExit):
+        connect(model, weights=tmp_path / "weights")
+    assert UnexchangedTensors.read(Layout.read(tmp_path / "first")).names == ("codes", "mask")
 
 
 def test_a_model_with_lost_values_keeps_its_bytes_in_a_job_that_only_evaluates_it(connect, tmp_path):

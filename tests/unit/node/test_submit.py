@@ -4,6 +4,7 @@ import re
 
 import numpy as np
 import pytest
+from safetensors.numpy import load_file, save_file
 
 import fedward
 from fedward.submissions import Submissions
@@ -25,11 +26,19 @@ def first_task():
     return next(iter(fedward.connect(model, training_cases=12, validation_cases=2))), model
 
 
-def test_scores_of_weights_that_were_never_loaded_are_left_out(capsys):
+def test_weights_that_were_never_loaded_are_refused():
     task, model = first_task()
-    with pytest.warns(UserWarning, match=r"without task\.load"):
+    with pytest.raises(RefusedError, match=r"without task\.load"):
         task.submit({"w": model["w"] + 1}, 12, {"error": 0.25})
-    assert "round 1/2: no metrics" in capsys.readouterr().err
+
+
+def test_a_job_with_fedprox_refuses_a_program_that_ignores_the_proximal_term():
+    fedward.job().plan["model"]["script"] = {"files": {"train.py": ""}}
+    fedward.job().plan["training"]["proximal"] = 0.1
+    task, model = first_task()
+    task.load(model)
+    with pytest.raises(RefusedError, match=r"remove training\.proximal"):
+        task.submit({"w": model["w"] + 1}, 12)
 
 
 def test_a_program_that_only_counts_needs_no_weights(capsys):
@@ -68,19 +77,33 @@ def test_a_part_can_be_compiled_before_or_after_connecting(first, later):
     assert model[later] == 7
 
 
-@pytest.mark.parametrize("loads_again", [False, True])
-def test_resuming_without_loading_the_global_weights_again_gets_a_warning(recwarn, loads_again):
-    model = {"w": np.zeros(1, "f4")}
+def train_with_checkpoints(saved, *, loads_again):
+    """Train two rounds in which the tensors `saved` are carried over, and return the final weight."""
+    model = {"w": np.zeros(3, "f4")}
+    state = model | {"momentum": np.zeros(3, "f4")}
     for task in fedward.connect(model, training_cases=12, validation_cases=2):
         task.load(model)
         if task.trains:
-            with task.checkpoint() as (_, new):
+            with task.checkpoint() as (previous, new):
+                for name, values in load_file(previous).items() if previous else ():
+                    state[name][:] = values
                 if loads_again:
                     task.load(model)
-                model["w"] += 1
-                new.touch()
+                state["momentum"] += 4
+                model["w"] += state["momentum"] / 8
+                save_file({name: state[name] for name in saved}, new)
         task.submit(model, 12)
-    assert sum("got a checkpoint" in str(each.message) for each in recwarn) == (0 if loads_again else 1)
+    return model["w"][0]
+
+
+@pytest.mark.parametrize(("saved", "loads_again"), [(["momentum"], False), (["momentum", "w"], True)])
+def test_a_checkpoint_that_cannot_replace_the_global_weights_is_accepted(saved, loads_again):
+    assert train_with_checkpoints(saved, loads_again=loads_again) == 1.5
+
+
+def test_resuming_own_weights_without_loading_the_global_ones_again_is_refused():
+    with pytest.raises(RefusedError, match="after resuming"):
+        train_with_checkpoints(["momentum", "w"], loads_again=False)
 
 
 @pytest.mark.parametrize(("values", "repeats"), [((1, 2, 1), ["round 3 are those of round 1"]), ((1, 2, 3), [])])
@@ -126,17 +149,18 @@ def test_a_frozen_backbone_can_be_cast_to_half_precision_after_connecting(dtype,
 
 
 @pytest.mark.torch
-@pytest.mark.parametrize("weight", [9, None])
-def test_a_buffer_that_a_site_sets_is_not_replaced_in_silence(recwarn, weight):
+def test_a_buffer_that_a_site_sets_is_refused_but_a_trial_step_is_not():
     import torch
 
     loss = torch.nn.BCEWithLogitsLoss(pos_weight=torch.full((1,), 0.1))
     model = torch.nn.ModuleDict({"norm": torch.nn.BatchNorm1d(1), "loss": loss})
-    federation = fedward.connect(model)
+    task = next(iter(fedward.connect(model)))
     model["norm"](torch.tensor([[1.0], [2.0]]))  # a trial step changes the running statistics
     model.bfloat16()
-    if weight:
-        loss.pos_weight.fill_(weight)
-    next(iter(federation)).load(model)
-    named = re.findall(r"the program set (.*) after", " ".join(str(item.message) for item in recwarn))
-    assert named == (["loss.pos_weight"] if weight else [])
+    loss.pos_weight.fill_(9)
+    with pytest.raises(RefusedError, match=r"set loss\.pos_weight after"):
+        task.load(model)
+
+    loss.pos_weight.fill_(0.1)
+    task.load(model)
+    assert model["norm"].running_mean == 0
