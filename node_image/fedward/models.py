@@ -10,7 +10,7 @@ from typing import Any, TypeAlias, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_protocol.normalisation import is_statistic, is_variance
+from fedward_protocol.normalisation import batch_norm_layers, is_statistic
 from fedward_protocol.plan.model import BATCH_NORMS
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -196,7 +196,7 @@ def check_first(model: Arrays, local: Sequence[str], trainable: Sequence[str] = 
             raise RefusedError(Reason.TRAINING_FAILED, detail)
     for field, patterns in (("local", local), ("trainable", trainable)):
         for pattern in patterns:
-            if field == "local" and pattern == BATCH_NORMS and any(map(is_variance, model)):
+            if field == "local" and pattern == BATCH_NORMS and batch_norm_layers(model):
                 continue  # it stands for these layers under any name
             if not any(fnmatchcase(name, pattern) for name in model):
                 detail = f"model.{field}: {pattern} matches no tensor; the model has {', '.join(list(model)[:5])}, ..."

@@ -17,9 +17,11 @@ from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, BlockSource, Layout, Values, blocks
 
-_VARIANCE = ".running_var"
-STATISTICS = (".running_mean", _VARIANCE, LARGEST_COMPONENT_VOTES, *PROFILES)
-"""The name endings of statistics. Secure aggregation derives its ranges from them, so all releases must agree."""
+_TORCH_VARIANCE = ".running_var"
+_TRANSFERRED_AS_STATISTICS = (".running_mean", _TORCH_VARIANCE, LARGEST_COMPONENT_VOTES, *PROFILES)
+# Keras separates the parts of a name with "/", and TensorFlow appends ":0".
+_VARIANCES = (_TORCH_VARIANCE, "moving_variance", "moving_variance:0")
+_STATISTICS = (*_TRANSFERRED_AS_STATISTICS, *_VARIANCES, "moving_mean", "moving_mean:0")
 
 _FEDBN_KEY = "fedward.fedbn"
 _ROUNDING = 1e-3
@@ -29,12 +31,20 @@ _NORM_BLOCK = 65_536
 
 def is_statistic(name: str) -> bool:
     """Return whether a tensor holds statistics. No optimiser changes those, and no norm counts them."""
-    return name.endswith(STATISTICS)
+    return name.endswith(_STATISTICS)
+
+
+def is_transferred_as_statistic(name: str) -> bool:
+    """Return whether updates carry a tensor in full precision, and in a wide range when they are masked.
+
+    These names belong to the formats of updates, so all releases must agree on them.
+    """
+    return name.endswith(_TRANSFERRED_AS_STATISTICS)
 
 
 def is_variance(name: str) -> bool:
     """Return whether a tensor holds running variances, below zero of which a normalisation layer outputs NaN."""
-    return name.endswith(_VARIANCE)
+    return name.endswith(_VARIANCES)
 
 
 def weight_names(model: Layout) -> frozenset[str]:
@@ -89,18 +99,20 @@ def with_valid_variances(tensors: Mapping[str, Values]) -> dict[str, Values]:
 
 
 def missed_batch_norms(names: Collection[str], settings: Model) -> frozenset[str]:
-    """Return the tensors of batch normalisation that a job with FedBN trains, but that `model.local` does not match.
-
-    A layer is recognised by its running variance, whatever its name, such as `downsample.1` in a ResNet.
-    """
+    """Return the tensors of batch normalisation that a job with FedBN trains, but that `model.local` does not match."""
     if BATCH_NORMS not in settings.local:
         return frozenset()
-    layers = {_layer_of(name) for name in names if is_variance(name)}
+    layers = batch_norm_layers(names)
     missed = set()
     for name in names:
         if _layer_of(name) in layers and settings.may_change(name) and not settings.is_local(name):
             missed.add(name)
     return frozenset(missed)
+
+
+def batch_norm_layers(names: Iterable[str]) -> set[str]:
+    """Return PyTorch's layers of batch normalisation, whatever their names, such as `downsample.1` in a ResNet."""
+    return {_layer_of(name) for name in names if name.endswith(_TORCH_VARIANCE)}
 
 
 def _layer_of(name: str) -> str:

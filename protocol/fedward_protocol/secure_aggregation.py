@@ -30,7 +30,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from numpy.typing import NDArray
 
 from fedward_protocol.classifier import changed_rows
-from fedward_protocol.normalisation import is_statistic
+from fedward_protocol.normalisation import is_transferred_as_statistic
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.profiles import PROFILES
@@ -199,7 +199,7 @@ def _least_magnitude(name: str, layout: Layout, has_fine_ranges: bool, has_wide_
     if has_wide_biases and name.endswith(".bias"):
         # A bias starts at zero, and SGD with nnU-Net's momentum can move it by nearly 3 in a long first round.
         return 1.0
-    if not is_statistic(name) or name in PROFILES:
+    if not is_transferred_as_statistic(name) or name in PROFILES:
         return 0.125
     # A wider range would round a pretrained encoder's smallest variances by as much as their own size.
     # This one has room for scans whose intensities spread ten times as widely as normalised ones.

@@ -30,7 +30,7 @@ from numpy.typing import NDArray
 from fedward_protocol.encodings import numbers
 from fedward_protocol.encodings.numbers import Bytes, Precision
 from fedward_protocol.files import FileDigest
-from fedward_protocol.normalisation import is_statistic
+from fedward_protocol.normalisation import is_transferred_as_statistic
 from fedward_protocol.plan import Encoding
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
@@ -72,7 +72,7 @@ def _grid(model: Layout) -> _Grid:
 
 def precision_of(encoding: Encoding, name: str = "") -> Precision:
     """Return the precision in which an encoding stores a tensor."""
-    if encoding in ("bf16", "int8") and is_statistic(name):  # rounding could make a variance negative
+    if encoding in ("bf16", "int8") and is_transferred_as_statistic(name):  # rounding could make a variance negative
         return Precision.FP32
     if name in PROFILES:  # a variance is a small difference of their values
         return Precision.FP32

@@ -9,7 +9,7 @@ from fedward.job_file import Job
 from fedward.job_state import VARIABLE
 from fedward_node.gateway.updates.filters import filter_update
 from fedward_protocol.encodings.updates import open_update
-from fedward_protocol.plan import FedAvg, Krum, Model, NormClip, NormClippedMean
+from fedward_protocol.plan import FedAvg, FedAvgM, Krum, Model, NormClip, NormClippedMean
 from fedward_protocol.tensors import Layout, TensorFile, read_tensors, write_tensors
 from fedward_server.aggregation import Update, aggregate
 
@@ -35,6 +35,15 @@ def test_a_variance_keeps_its_value_under_noise_and_is_zero_after_rounding(tmp_p
     update = {"n.running_var": [-0.5, -3, -1.0001, 0], "n.running_mean": [-3]}
     after = aggregated(tmp_path, FedAvg(), model, [update], [1])
     assert after == {"n.running_var": [0.5, 1, 0, 0], "n.running_mean": [-2]}
+
+
+@pytest.mark.parametrize("name", ["bn.moving_variance", "batch_normalization/moving_variance", "bn/moving_variance:0"])
+def test_a_server_optimiser_only_averages_the_statistics_of_keras(tmp_path, name):
+    mean = name.replace("variance", "mean")
+    rule = FedAvgM(algorithm="FedAvgM", server_learning_rate=4)
+    model = {name: [1, 1], mean: [1], "kernel": [1]}
+    after = aggregated(tmp_path, rule, model, [{name: [-0.5, -3], mean: [-0.5], "kernel": [-0.5]}], [1])
+    assert after == {name: [0.5, 1], mean: [0.5], "kernel": [-1]}
 
 
 def test_clipping_measures_only_the_weights_and_no_site_sets_the_statistics(tmp_path):
