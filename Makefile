@@ -54,7 +54,7 @@ $(CLI_READY): pyproject.toml $(foreach lock,bootstrap cli phantom,$(REQUIREMENTS
 
 demo: $(DEMO_READY) ## four simulated hospitals train one model on synthetic MRI, and compare it with training alone
 	@$(BIN)/fedward phantom --realistic data/synthetic-mri
-	@$(BIN)/fedward run examples/demo.yaml --out out/synthetic-mri \
+	@$(BIN)/fedward run examples/demo.yaml --out out/synthetic-mri $$($(BIN)/python -m hack.demo_network out/synthetic-mri) \
 	  $(foreach site,north south east west,--site $(site)=data/synthetic-mri/$(site))
 
 check: lint imports ## a first answer: style, imports, and the unit tests of protocol, operator and aggregator

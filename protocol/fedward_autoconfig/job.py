@@ -25,7 +25,6 @@ from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft, Eff
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.momentum import complete_algorithm
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Privacy, Training
 from fedward_protocol.tasks import TaskName, task_of_job
 
@@ -46,9 +45,7 @@ def configure(
     task: TaskName | None = None,
     memory_gib: float = 8,
     capabilities: Capabilities = ALL_CAPABILITIES,
-    missing_weights: Collection[BuiltInNetwork] = (),
     allows_profiles: bool = True,
-    has_pretrained: bool = True,
     starts_from_resnet: bool = False,
     kept: Collection[str] = (),
     site_sizes: Collection[SiteSize] = (),
@@ -65,9 +62,7 @@ def configure(
         task: The job's built-in task; None stands for segmentation, as in a plan.
         memory_gib: Memory for a training step at each site.
         capabilities: What the job can count on; the rules choose no setting that needs more.
-        missing_weights: The networks whose pretrained weights are not available.
         allows_profiles: Whether the policies of all sites allow scan profiles.
-        has_pretrained: Whether pretrained weights are available for the first model.
         starts_from_resnet: Whether the weights of `model.initial` are known to be those of a ResNetUNet.
         kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
         site_sizes: The size and the `minCases` of each training site. Without them, the rules count on a validation.
@@ -86,9 +81,7 @@ def configure(
         given,
         effort,
         capabilities=capabilities,
-        missing_weights=missing_weights,
         allows_profiles=allows_profiles,
-        has_pretrained=has_pretrained,
         starts_from_resnet=starts_from_resnet,
         kept=kept,
         site_sizes=site_sizes,

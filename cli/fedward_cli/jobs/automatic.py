@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import ValidationError
 
@@ -37,7 +37,7 @@ from fedward_cli.records import (
     read_result,
     read_rounds,
 )
-from fedward_imaging.training.pretrained import UnreachableError, find_weights
+from fedward_imaging.training.pretrained import find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_operator.hub.split_choice import choose_fitted_split
@@ -45,14 +45,13 @@ from fedward_operator.hub.withheld_scores import describe_lack
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.networks.row import BuiltInNetwork
-from fedward_protocol.networks.table import FALLBACK_SLICE_NETWORK, network_with_tensors
+from fedward_protocol.networks.table import DEFAULT_FITTED_NETWORK, FALLBACK_SLICE_NETWORK, network_with_tensors
 from fedward_protocol.plan import Network
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 
-_Choices = TypeVar("_Choices")
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """The fields of a job's spec that are not part of its plan, and so may change between the attempts of a run."""
 _DEFAULT_MEMORY_MIB = 8192
@@ -87,7 +86,8 @@ def configure_job(
         runs_here: whether this machine's GPUs set the default effort and limit the memory.
 
     Raises:
-        InputError: a site has no usable data, or the sites do not fit each other or the job.
+        InputError: a site has no usable data, the sites do not fit each other or the job, or the pretrained
+            weights are unavailable.
     """
     if not (_is_automatic(job) and job.policies):
         return job if out and has_begun(out) else _with_counted_patients(job, say)
@@ -119,21 +119,13 @@ def configure_job(
     )
     try:
         is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)
-        complete = partial(complete, has_gpu=is_full)
-        if out:
-            explicit, choices, lacks_weights = _with_available_weights(job.job, complete, say)
-        else:
-            explicit, choices = complete()
-            lacks_weights = False
+        explicit, choices = complete(has_gpu=is_full)
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
+    if out:
+        _fetch_weights(job.job, explicit, say)
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
-    chosen = Configuration(
-        given=given,
-        spec=_planned_fields(explicit),
-        choices=recorded,
-        lacks_weights=lacks_weights,
-    )
+    chosen = Configuration(given=given, spec=_planned_fields(explicit), choices=recorded)
     completed = _completed(job, chosen, found)
     return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)
 
@@ -220,44 +212,6 @@ def _configured_program(job: JobFile, given: dict[str, Any], found: SiteData) ->
     return _completed(job, Configuration(given=given, spec=chosen.spec, choices=recorded), found)
 
 
-def _with_available_weights(
-    given: FederatedJob,
-    complete: Callable[..., tuple[FederatedJob, _Choices]],
-    say: Callable[[str], None],
-) -> tuple[FederatedJob, _Choices, bool]:
-    """Complete a job with the best network whose pretrained weights this machine has or can download.
-
-    Returns:
-        The job, its choices, and whether missing weights make its model worse.
-    """
-    is_weaker = False
-    explicit, choices = complete()
-    missing = _missing_weights(given, explicit, say)
-    may_download = not isinstance(missing, UnreachableError)
-    if missing and (network := _network_of(explicit)).is_probe:
-        say(
-            f"warning: training cannot use {network.name}, the network most robust to privacy noise, because "
-            f"{missing.detail}"
-        )
-        explicit, choices = complete(missing_weights=[network])
-        is_weaker = True
-        missing = _missing_weights(given, explicit, say, may_download=may_download)
-    if missing:
-        network = _network_of(explicit)
-        has_fallback = network.weights != FALLBACK_SLICE_NETWORK.weights
-        if has_fallback:
-            explicit, choices = complete(missing_weights=[network])
-        cause = missing.detail
-        if not has_fallback or _missing_weights(given, explicit, say, may_download=may_download):
-            say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {cause}")
-            explicit, choices = complete(has_pretrained=False)
-            is_weaker = True
-        else:
-            fallback = FALLBACK_SLICE_NETWORK.name
-            say(f"warning: training uses a {fallback}, which takes over twice as long, because {cause}")
-    return explicit, choices, is_weaker
-
-
 def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) -> bool:
     """Return whether automatic configuration finds a plan for the effort `full`, and print a warning if not.
 
@@ -318,28 +272,29 @@ def _network_of(job: FederatedJob) -> BuiltInNetwork:
     return (job.spec.model.network or Network()).row
 
 
-def _missing_weights(
-    given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None], *, may_download: bool = True
-) -> RefusedError | None:
-    """Fetch the automatically chosen network's pretrained weights, and return the error if they are unavailable.
+def _fetch_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None]) -> None:
+    """Fetch the pretrained weights of an automatically chosen network.
 
     Raises:
-        InputError: The weights are unavailable, and the network cannot be trained without them.
+        InputError: The weights are unavailable.
     """
     network = explicit.spec.model.network
     if _sets_in_network(given, "name", "pretrained") or not (network and network.pretrained):
-        return None
+        return
     if explicit.spec.model.initial and network.row.slices:  # its encoder is among those weights
-        return None
+        return
     weights = PRETRAINED[network.pretrained]
     say(f"looking for the pretrained weights {weights.credit()}")
     try:
-        find_weights(weights, may_download=may_download)
+        find_weights(weights)
     except RefusedError as refused:
-        if not network.row.slices:
+        if not network.row.slices:  # every classifier needs pretrained weights
             raise InputError(refused.detail) from refused
-        return refused
-    return None
+        alternative = (
+            "or train a network from random weights, which is less accurate: "
+            f"--set model.network.name={DEFAULT_FITTED_NETWORK.name}"
+        )
+        raise InputError(refused.detail, alternative) from refused
 
 
 def has_begun(out: Path) -> bool:

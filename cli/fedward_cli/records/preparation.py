@@ -73,7 +73,10 @@ class Configuration(Record):
     spec: dict[str, Any]
     choices: tuple[Choice, ...]
     lacks_weights: bool = Field(default=False, exclude_if=lambda value: not value)
-    """Whether the network is a weaker one, because the pretrained weights were not available."""
+    """Whether the network is a weaker one, because the pretrained weights were not available.
+
+    Only stored runs have it, because such a job is refused.
+    """
 
     def is_for(self, given: dict[str, Any]) -> bool:
         """Return whether these are the fields for which the choices were made."""

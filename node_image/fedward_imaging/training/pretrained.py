@@ -25,10 +25,6 @@ _FILE = "model.safetensors"
 _REMEDY = f"run `python -m {__spec__.name} DIR` on a machine with internet access, copy DIR, and set {VARIABLE}=DIR"
 
 
-class UnreachableError(RefusedError):
-    """The server of the weights cannot be reached, so other downloads from it would fail too."""
-
-
 def find_weights(weights: PretrainedWeights, *, may_download: bool = True) -> Path:
     """Return the file of the weights, after checking its digest. A damaged download is repeated once.
 
@@ -88,9 +84,7 @@ def _download(weights: PretrainedWeights, *, only_cached: bool, again: bool = Fa
             return Path(hf_hub_download(weights.name, _FILE, revision=weights.revision, force_download=again))
     except Exception as error:  # the errors of its HTTP client differ between versions
         raise RefusedError(Reason.NETWORK_INVALID, f"{failure} ({type(error).__name__}); {_REMEDY}") from error
-    if only_cached:
-        raise RefusedError(Reason.NETWORK_INVALID, f"{failure} (only the cache may be used); {_REMEDY}")
-    raise UnreachableError(Reason.NETWORK_INVALID, f"{failure} ({problem}); {_REMEDY}")
+    raise RefusedError(Reason.NETWORK_INVALID, f"{failure} ({problem or 'only the cache may be used'}); {_REMEDY}")
 
 
 def _connection_problem(weights: PretrainedWeights) -> str | None:

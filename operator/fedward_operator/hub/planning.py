@@ -23,7 +23,6 @@ from fedward_operator.hub.split_choice import choose_fitted_split
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.plan import (
     Ancestor,
     Bundle,
@@ -109,9 +108,7 @@ def configured(
     *,
     has_gpu: bool,
     versions: Iterable[str] = (),
-    missing_weights: Collection[BuiltInNetwork] = (),
     allows_profiles: bool = True,
-    has_pretrained: bool = True,
     starts_from_resnet: bool = False,
     earlier: EarlierModel | None = None,
     sizes: Mapping[str, SiteSize] | None = None,
@@ -125,9 +122,7 @@ def configured(
         statistics: the statistics of the job's dataset, by site.
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
         versions: the Fedward versions of the job's sites, external ones included; "" where none was reported.
-        missing_weights: the networks whose pretrained weights are not available.
         allows_profiles: whether the policies of all sites allow scan profiles, as far as that is known.
-        has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether `model.initial`, of which nothing else is known, has the tensors of a ResNetUNet.
         earlier: the model of `model.initial`, if it is known.
         sizes: the size and the `minCases` of each site.
@@ -162,9 +157,7 @@ def configured(
             task=task.name if task else None,
             memory_gib=memory_gib,
             capabilities=capabilities,
-            missing_weights=missing_weights,
             allows_profiles=allows_profiles,
-            has_pretrained=has_pretrained,
             starts_from_resnet=starts_from_resnet,
             kept=inherited.kept,
             earlier_scaling=inherited.scaling,

@@ -14,7 +14,7 @@ from fedward_autoconfig.segmentation.networks import foreign_settings, tensor_pa
 from fedward_autoconfig.segmentation.private_segmentation import affords_a_unet
 from fedward_autoconfig.segmentation.slices import grid_obstacles, slice_network, suits_slices, trains_only_a_head
 from fedward_autoconfig.segmentation.sparse_vector import TRAINED_TENSORS, suits_sparse_vector
-from fedward_autoconfig.spec.draft import MISSING_WEIGHTS, NOISY_FILTERS, Draft
+from fedward_autoconfig.spec.draft import NOISY_FILTERS, Draft
 from fedward_autoconfig.training.methods import keeps_batch_norms
 from fedward_protocol import probe
 from fedward_protocol.networks.row import BuiltInNetwork
@@ -93,10 +93,6 @@ def _obstacles(draft: Draft, pool: CombinedStatistics, network: BuiltInNetwork) 
         yield f"{field} belongs to another network"
     if network.slices is None:
         return
-    if draft.lacks_weights_of(network):
-        yield MISSING_WEIGHTS
-    if not draft.has_pretrained and (network.is_probe or not draft.is_quick):
-        yield "its weights are not available"
     if not _shares_noise(draft):
         yield from grid_obstacles(draft, pool)
     yield from _obstacles_to_probe(draft) if network.is_probe else _foreign_tensors(draft)

@@ -25,7 +25,7 @@ from fedward_autoconfig.segmentation.magnification import (
 from fedward_autoconfig.segmentation.networks import foreign_settings
 from fedward_autoconfig.segmentation.resolution import Grid, ceilings, trained_labels
 from fedward_autoconfig.segmentation.topology import Size
-from fedward_autoconfig.spec.draft import MISSING_WEIGHTS, NOISY_FILTERS, ConfigurationError, Draft, show_size
+from fedward_autoconfig.spec.draft import NOISY_FILTERS, ConfigurationError, Draft, show_size
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, FALLBACK_SLICE_NETWORK, network_named
@@ -136,17 +136,15 @@ def trains_only_a_head(draft: Draft, pool: CombinedStatistics) -> bool:
 
     This serves jobs that cannot have a DINOv2Probe. Its benefit was measured only for 2D images.
     """
-    has_encoder = draft.has_pretrained or draft.starts_from_resnet
     is_open = draft.get("model.network.name") is None and draft.get("model.trainable") in (None, _HEAD)
     has_other_noise = bool(draft.filters & NOISY_FILTERS)
-    return draft.is_private and not has_other_noise and has_encoder and is_open and pool.dimensions == 2
+    return draft.is_private and not has_other_noise and is_open and pool.dimensions == 2
 
 
 def slice_network(draft: Draft, pool: CombinedStatistics) -> BuiltInNetwork:
     """Return the 2D U-Net for a job that names none."""
-    # The default has no linear head, and was not measured from random weights.
-    needs_fallback = trains_only_a_head(draft, pool) or draft.starts_from_resnet or not draft.has_pretrained
-    if needs_fallback or draft.lacks_weights_of(DEFAULT_SLICE_NETWORK):
+    # The default has no linear head.
+    if trains_only_a_head(draft, pool) or draft.starts_from_resnet:
         return FALLBACK_SLICE_NETWORK
     if foreign_settings(draft, DEFAULT_SLICE_NETWORK) and not foreign_settings(draft, FALLBACK_SLICE_NETWORK):
         return FALLBACK_SLICE_NETWORK
@@ -256,8 +254,6 @@ def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None) 
         reason = (
             "a 3D patch within the compute budget would have too little context, so a 2D network segments each slice"
         )
-    if draft.lacks_weights_of(DEFAULT_SLICE_NETWORK):
-        reason += f"; {DEFAULT_SLICE_NETWORK.name} is not an option, because {MISSING_WEIGHTS}"
     network = network_named(draft.choose("model.network.name", slice_network(draft, pool).name, reason))
     if across is not None:
         draft.choose(
@@ -265,7 +261,7 @@ def _choose_network(draft: Draft, pool: CombinedStatistics, across: int | None) 
             across,
             "the axis with a clearly larger spacing, or the foot-head axis if there is none",
         )
-    if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
+    if not is_given and draft.get("model.initial") is None:
         weights = network.required_weights
         reason = f"pretraining helps on small datasets, so the encoder starts from {weights.credit()}"
         draft.choose("model.network.pretrained", weights.name, reason)

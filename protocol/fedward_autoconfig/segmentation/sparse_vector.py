@@ -13,7 +13,7 @@ from typing import Any
 
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.advice import Advice
-from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK, network_names
+from fedward_protocol.networks.table import network_names
 from fedward_protocol.plan import FedAvgM, Plan, SparseVector
 from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
 
@@ -40,10 +40,9 @@ def suits_sparse_vector(draft: Draft) -> bool:
     filter and without DP-SGD. Its aggregation must be FedAvgM or unset.
     """
     is_open = draft.get("aggregation.algorithm") in (None, "FedAvgM")
-    has_weights = draft.has_pretrained if draft.get("model.initial") is None else continues_tuned_network(draft)
-    is_available = has_weights and not draft.lacks_weights_of(DEFAULT_SLICE_NETWORK)
+    has_weights = draft.get("model.initial") is None or continues_tuned_network(draft)
     is_alone = draft.filters == {"svt"} and len(draft.get("privacy.filters")) == 1 and not draft.is_private
-    return is_alone and draft.is_quick and is_open and is_available
+    return is_alone and draft.is_quick and is_open and has_weights
 
 
 def continues_tuned_network(draft: Draft) -> bool:

@@ -21,7 +21,6 @@ from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
 NOISY_FILTERS = frozenset({"gaussianNoise", "svt"})
-MISSING_WEIGHTS = "its pretrained weights are not available"
 """Why a job cannot have a network whose weights it lacks."""
 
 
@@ -62,9 +61,7 @@ class Draft:
         effort: Effort,
         *,
         capabilities: Capabilities = ALL_CAPABILITIES,
-        missing_weights: Iterable[BuiltInNetwork] = (),
         allows_profiles: bool = True,
-        has_pretrained: bool = True,
         starts_from_resnet: bool = False,
         kept: Iterable[str] = (),
         site_sizes: Iterable[SiteSize] = (),
@@ -75,9 +72,7 @@ class Draft:
         self.kept = {check_field(field) for field in kept}
         self.starts_from_resnet = starts_from_resnet
         self.capabilities = capabilities
-        self._missing_weights = tuple(missing_weights)
         self.allows_profiles = allows_profiles
-        self.has_pretrained = has_pretrained
         self.spec: dict[str, Any] = _as_json(given)
         self.effort = effort
         self.choices: list[Choice] = []
@@ -85,10 +80,6 @@ class Draft:
     def can_use(self, capability: Capability) -> bool:
         """Return whether the job may use a feature that the last release lacks."""
         return capability in self.capabilities
-
-    def lacks_weights_of(self, network: BuiltInNetwork) -> bool:
-        """Return whether the pretrained weights of a network are known to be unavailable."""
-        return network in self._missing_weights
 
     @property
     def is_quick(self) -> bool:

@@ -137,7 +137,7 @@ DEFAULT_NETWORK = NETWORKS["SegResNet"]
 DEFAULT_FITTED_NETWORK = NETWORKS["DynUNet"]
 DEFAULT_SLICE_NETWORK = NETWORKS["MobileNetUNet"]
 FALLBACK_SLICE_NETWORK = NETWORKS["ResNetUNet"]
-"""The slice network for a linear head, for random weights, and for jobs that cannot have the default."""
+"""The slice network for a linear head, and for arguments that the default does not take."""
 DEFAULT_PROBE = NETWORKS["DINOv2Probe"]
 DEFAULT_CLASSIFIER = NETWORKS["DINOv2"]
 

@@ -9,7 +9,6 @@ from tests.unit.autoconfig.factories import job_spec, named, plan_for, site
 from fedward_autoconfig import configure
 from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_operator.hub.planning import UnresolvableError
-from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.plan import Exclude
 
 CT = site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"])
@@ -26,11 +25,6 @@ def spec_for(data, **options):
 def test_pictures_and_few_thick_slices_start_from_pretrained_weights(data):
     network = plan_for(data, data).model.network
     assert (network.name, network.pretrained) == ("MobileNetUNet", "timm/mobilenetv3_large_100.ra_in1k")
-    assert (
-        spec_for(data, missing_weights=[DEFAULT_SLICE_NETWORK])["model"]["network"]["pretrained"]
-        == "timm/resnet18.a1_in1k"
-    )
-    assert spec_for(data, has_pretrained=False)["model"]["network"]["name"] == "DynUNet"
     assert plan_for(data, data, **PRIVATE).model.network.name == "DynUNet"
 
 

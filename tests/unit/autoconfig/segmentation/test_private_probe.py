@@ -9,7 +9,6 @@ from fedward_autoconfig import configure
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
-from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.privacy.loss import training_loss
 from fedward_protocol.privacy.shared_noise import noise_parts
 from fedward_protocol.privacy.utility import learning_warning, noise_to_signal
@@ -28,18 +27,10 @@ def test_pictures_and_slices_get_the_same_probe_at_any_effort(data, given):
     assert short.evaluation.noise.epsilon == 8
 
 
-@pytest.mark.parametrize(
-    ("given", "options", "network"),
-    [
-        ({}, {"missing_weights": [DEFAULT_PROBE]}, "ResNetUNet"),
-        ({}, {"has_pretrained": False}, "DynUNet"),
-        ({"training": PRIVATE | {"localSteps": 32}}, {}, "ResNetUNet"),
-        ({"training": {"differentialPrivacy": {"noiseMultiplier": 1}}}, {}, "ResNetUNet"),
-    ],
-)
-def test_missing_weights_and_settings_of_dp_sgd_get_no_probe(given, options, network):
-    spec = job_spec([PICTURES], **({"training": PRIVATE} | given))
-    assert configure(named([PICTURES]), spec, effort="quick", **options).spec["model"]["network"]["name"] == network
+@pytest.mark.parametrize("training", [PRIVATE | {"localSteps": 32}, {"differentialPrivacy": {"noiseMultiplier": 1}}])
+def test_settings_of_dp_sgd_get_no_probe(training):
+    spec = job_spec([PICTURES], training=training)
+    assert configure(named([PICTURES]), spec, effort="quick").spec["model"]["network"]["name"] == "ResNetUNet"
 
 
 def test_thousands_of_patients_and_a_gpu_train_a_whole_network():

@@ -3,11 +3,8 @@
 import pytest
 from tests.unit.autoconfig.classification.factories import hospital
 from tests.unit.autoconfig.earlier_models import PICTURES, SCORES, TARGETS, VOLUMES, planned, trained
-from tests.unit.autoconfig.factories import job_spec, named
 
-from fedward_autoconfig import configure
 from fedward_autoconfig.spec.capabilities import Capability
-from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.releases import VERSION, release_of
 
 IMAGE = "registry.example.org/own:1"
@@ -39,11 +36,3 @@ def test_a_private_job_is_warned_if_its_metric_keeps_the_noise_from_its_scores(m
     _, warnings = planned(VOLUMES, training=PRIVATE, evaluation={"metric": metric})
 
     assert any("without noise" in each for each in warnings) == is_warned
-
-
-def test_missing_weights_change_the_network_but_leave_the_other_settings():
-    made = configure(named([PICTURES]), job_spec([PICTURES]), effort="full", missing_weights=[DEFAULT_SLICE_NETWORK])
-
-    (network,) = (each for each in made.choices if each.field == "model.network.name")
-    assert (network.value, made.spec["training"]["augmentation"]["blur"]) == ("ResNetUNet", 1)
-    assert "weights are not available" in network.reason

@@ -254,7 +254,7 @@ def test_a_prediction_that_exhausts_the_card_is_repeated_on_the_cpu():
 
 
 @pytest.mark.torch
-def test_a_server_that_never_answers_gets_one_request(tmp_path, monkeypatch, capsys):
+def test_a_server_that_never_answers_gets_one_request(tmp_path, monkeypatch):
     from huggingface_hub import constants
 
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
@@ -268,13 +268,13 @@ def test_a_server_that_never_answers_gets_one_request(tmp_path, monkeypatch, cap
         monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
         monkeypatch.setattr(constants, "HF_HUB_ETAG_TIMEOUT", 0.2)
 
-        assert start(tmp_path).plan.model.network.pretrained is None
+        with pytest.raises(InputError, match="set FEDWARD_PRETRAINED"):
+            start(tmp_path)
 
         silent.accept()[0].close()
         silent.setblocking(False)
         with pytest.raises(BlockingIOError):
             silent.accept()
-    assert "set FEDWARD_PRETRAINED" in capsys.readouterr().out
 
 
 @pytest.mark.torch

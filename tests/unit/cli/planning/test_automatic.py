@@ -7,7 +7,6 @@ from tests.unit.cli import runs
 from tests.unit.cli.models.stored_models import keep
 from tests.unit.cli.planning.begun_runs import start
 from tests.unit.cli.scans import LABELS, write_site
-from tests.unit.imaging.segmentation.factories import published
 from tests.unit.imaging.survey import sites
 from tests.unit.imaging.survey.sites import ball, ct
 from tests.unit.node.trainer import program_agent as agent
@@ -27,7 +26,6 @@ from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import Resources
 from fedward_protocol.plan import Training
-from fedward_protocol.pretrained import RESNET_18
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
@@ -139,41 +137,20 @@ def test_a_note_names_the_limit_that_all_scores_need(documents):
     assert notes(load_job(documents.path, [*regions, "evaluation.maxMetrics=236"])) == []
 
 
-def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_path, monkeypatch, capsys):
+def test_without_pretrained_weights_a_run_stops_until_it_names_a_network(tmp_path, monkeypatch):
     monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
 
-    network = start(tmp_path).plan.model.network
+    with pytest.raises(InputError, match="FEDWARD_PRETRAINED") as raised:
+        start(tmp_path)
 
-    assert (network.name, network.pretrained) == ("ResNetUNet", None)
-    assert "training starts from random weights" in capsys.readouterr().out
-    assert "TrainedWithoutWeights" in {each.code for each in findings_of(runs.result(), tmp_path / "out")}
-
-
-def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(tmp_path, monkeypatch, capsys):
-    copy = tmp_path / "weights" / RESNET_18.name / "model.safetensors"
-    copy.parent.mkdir(parents=True)
-    copy.symlink_to(published(RESNET_18))
-    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "weights"))
-    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
-
-    assert start(tmp_path).plan.model.network.pretrained == RESNET_18.name
-    assert "training uses a ResNetUNet" in capsys.readouterr().out
+    network = start(tmp_path, raised.value.messages[-1].rpartition("--set ")[2]).plan.model.network
+    assert (network.name, network.pretrained) == ("DynUNet", None)
 
 
-@pytest.mark.parametrize("available", [None, RESNET_18])
-def test_missing_weights_change_the_network_and_nothing_that_it_does_not_affect(available, tmp_path, monkeypatch):
-    if available:
-        copy = tmp_path / "weights" / available.name / "model.safetensors"
-        copy.parent.mkdir(parents=True)
-        copy.symlink_to(published(available))
-    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "weights"))
-    sites.site(tmp_path / "north", mask=np.tile(sites.liver()[:, :, 8], (4, 4)))
-
-    plan = start(tmp_path, "training.pictureSize=[96, 96]", "training.optimizer.name=Muon").plan
-
-    assert (plan.model.network.name, plan.model.network.pretrained) == ("ResNetUNet", available and available.name)
-    assert (plan.training.resized_shape, plan.training.optimizer.name) == ((96, 96), "Muon")
+def test_a_stored_run_that_lacked_its_pretrained_weights_still_says_so(tmp_path):
+    (tmp_path / "configuration.json").write_text('{"given": {}, "spec": {}, "choices": [], "lacksWeights": true}')
+    assert "TrainedWithoutWeights" in {each.code for each in findings_of(runs.result(), tmp_path)}
 
 
 @pytest.mark.torch
@@ -187,7 +164,7 @@ def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
     assert configure_job(job, print).plan().model.network == first.model.network
 
 
-def test_a_job_continues_from_a_hospitals_copy_with_its_preparation_and_offline(tmp_path, monkeypatch, capsys):
+def test_a_job_continues_from_a_hospitals_copy_with_its_preparation_and_offline(tmp_path, monkeypatch):
     monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
     job = load_job(None, ["training.spacing=[1.25, 1.25, 5]"], {"north": tmp_path / "north"}, spec=sourceless_spec())
@@ -199,7 +176,6 @@ def test_a_job_continues_from_a_hospitals_copy_with_its_preparation_and_offline(
 
     assert plan.model.network == first.model.network
     assert (plan.model.network.name, plan.training.spacing) == ("MobileNetUNet", (1.25, 1.25, 5))
-    assert "random weights" not in capsys.readouterr().out
 
 
 def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
@@ -216,10 +192,9 @@ def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
 
 
 @pytest.mark.torch
-def test_a_job_continues_from_the_network_that_an_automatic_job_trained(tmp_path, monkeypatch):
-    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
+def test_a_job_continues_from_the_network_that_an_automatic_job_trained(tmp_path):
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
-    first = start(tmp_path).plan
+    first = start(tmp_path, "model.network.name=ResNetUNet").plan
     weights = agent.create_model(first, tmp_path)
 
     job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
