@@ -382,7 +382,7 @@ def test_sites_write_into_their_own_folders_and_the_run_names_a_module_that_is_l
     text = SMALL.format(work="model['w'] += 1; print(federation.site.split('.')[0], file=open('last.pt', 'w'))")
     (tmp_path / "code/train.py").write_text(text.replace("task.load(model)", "task.load(model); import helpers"))
     monkeypatch.chdir(tmp_path)
-    settings = ("sites.names=[north,south]", "rounds.count=1")
+    settings = ("sites.names=[north,south]", "rounds.count=1", "evaluation.metric=accuracy")
     result = federate(tmp_path, overrides=settings, program=tmp_path / "code/train.py")
     assert sorted(path.read_text() for path in tmp_path.rglob("last.pt")) == ["north\n", "south\n"]
     assert "ModuleLeftBehind" in {problem.reason for problem in result.problems}

@@ -11,7 +11,7 @@ from fedward_node.gateway.updates.filters import filter_update
 from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.plan import FedAvg, FedAvgM, Krum, Model, NormClip, NormClippedMean
 from fedward_protocol.tensors import Layout, TensorFile, read_tensors, write_tensors
-from fedward_server.aggregation import Update, aggregate
+from fedward_server.aggregation import Update, aggregate, initial_moments
 
 RESNET = ("bn1", "layer2.0.bn1", "layer2.0.downsample.1")
 
@@ -26,7 +26,8 @@ def aggregated(folder, rule, model, updates, weights):
     for number, (update, weight) in enumerate(zip(updates, weights, strict=True)):
         write_tensors(folder / str(number), arrays(update))
         given.append(Update(str(number), TensorFile(folder / str(number)), weight))
-    aggregate(rule, given, TensorFile(folder / "model"), (), folder / "next", ())
+    moments = [folder / f"moment{number}" for number in range(len(initial_moments(rule)))]
+    aggregate(rule, given, TensorFile(folder / "model"), (), folder / "next", moments)
     return {name: values.tolist() for name, values in read_tensors(folder / "next").items()}
 
 

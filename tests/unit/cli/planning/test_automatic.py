@@ -192,14 +192,14 @@ def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
 
 
 @pytest.mark.torch
-def test_a_job_continues_from_the_network_that_an_automatic_job_trained(tmp_path):
+def test_a_job_continues_from_the_bare_file_of_a_resnet(tmp_path):
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
     first = start(tmp_path, "model.network.name=ResNetUNet").plan
     weights = agent.create_model(first, tmp_path)
 
     job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
 
-    assert configure_job(job, print).plan().model.network == first.model.network
+    assert configure_job(job, print).plan().model.network.name == "ResNetUNet"
 
 
 def test_copied_channels_are_one_finding_although_the_sites_have_copied_different_ones(tmp_path):
