@@ -122,7 +122,7 @@ def test_both_checks_pass(north):
     assert "Succeeded" in north.run_with_pod(test, "check", "fedward_operator")
     printed = north.run(doctor)
     assert ("no problems found" in printed, "not checked" in printed) == (True, False), printed
-    assert re.search("rules for liver-ct at .*: approval: manual, minCases: 5", printed)
+    assert re.search("rules for liver-ct at .*: approval: manual, exactResults: true, minCases: 5", printed)
 
 
 def test_a_gateway_that_gets_empty_volumes_names_that_cause(north, tmp_path):

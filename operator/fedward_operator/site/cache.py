@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -151,7 +151,8 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
     "inspections": (kinds.JOB, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
     "inspection_pods": (kinds.POD, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
     "record_claims": (kinds.CLAIM, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
-    "tokens": (kinds.SECRET, {"labelSelector": LABEL_SITE_JOB}),
+    # A token records the terms on which its job started.
+    "tokens": (replace(kinds.SECRET, metadata_only=False), {"labelSelector": LABEL_SITE_JOB}),
     "claims": (kinds.CLAIM, {"labelSelector": LABEL_SITE_JOB}),
     "network_policies": (kinds.NETWORK_POLICY, {}),
     "pod_events": (kinds.EVENT, waiting.POD_EVENTS),
