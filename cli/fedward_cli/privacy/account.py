@@ -104,6 +104,8 @@ class Account:
     @property
     def sends_training_error(self) -> bool:
         """Whether the mean training loss leaves the site. The built-in tasks withhold it in a private job."""
+        if self.plan.training.differential_privacy and not self.allowance.has_exact_scores:
+            return False  # the gateway removes it
         return self.sends_updates and (self.is_foreign or self.training is None)
 
     @property
