@@ -1,4 +1,4 @@
-"""The README's job under the manual's policy, from `helm install` to the report, on two clusters of containers."""
+"""The README's job under the default policy, from `helm install` to the report, on two clusters of containers."""
 
 from __future__ import annotations
 
@@ -38,18 +38,23 @@ def prometheus(federation):
 
 @pytest.fixture(scope="module")
 def hospitals(federation):
-    """The three hospitals under the manual's policy. Afterwards they have their earlier one."""
+    """North under the manual's policy, and the others under the shortest one, until the module's end."""
     documented = documented_policy()
     (dataset,) = documented["datasets"]
     dataset["until"] = f"{datetime.now(UTC).year + 1}-12-31"  # the manual asks for the reader's own date
     claim = dataset["volume"]["persistentVolumeClaim"]["claimName"]
+    shortest = {
+        "datasets": [{name: dataset[name] for name in ("name", "volume", "share")}],
+        "privacy": {"exactResults": True},
+    }
 
     def offer(site):
         first = 100 * list(PATIENTS).index(site.name)
         seeds = range(first, first + PATIENTS[site.name])
         liver_scans.write_nifti(new_volume(site, claim), seeds, liver_scans.draw_distinct)
         # All hospitals share this machine, so none can reserve three cores.
-        federation.replace_policy(site.name, documented | {"limits": policy(site)["limits"]})
+        chosen = documented if site.name == "north" else shortest
+        federation.replace_policy(site.name, chosen | {"limits": policy(site)["limits"]})
 
     def withdraw(site):
         federation.replace_policy(site.name, policy(site))
@@ -159,6 +164,16 @@ def test_each_hospital_has_an_intact_audit_log_of_its_updates(trained):
         output = federation.fedward(site.cluster, "audit", "verify", str(audit_folder(site)))
         assert ": intact" in output, output
         assert set(sent_updates(site)) == set(range(1, 7)), "each round's update is recorded"
+
+
+def test_by_default_a_person_has_approved_the_job_and_every_update_is_masked(trained):
+    federation, _ = trained
+    assert "aggregation" not in documented_job()["spec"]
+    for site in federation.sites.values():
+        (part,) = json.loads(site.cluster.kubectl("get", "sjob", "-n", site.namespace, "-o", "json"))["items"]
+        assert part["status"]["approval"]["user"]
+        assert {facts["terms"]["min_cases"] for facts in recorded(site, "attend")} == {5}
+        assert {bool(facts.get("masked_with")) for facts in recorded(site, "update")} == {True}
 
 
 def test_every_component_exports_metrics(trained):
@@ -310,12 +325,17 @@ def audit_folder(site):
     return volume(site.cluster, site.namespace, "fedward-gateway-audit")
 
 
-def sent_updates(site):
-    """Return the round of each update that a site's audit log records for the job."""
+def recorded(site, event):
+    """Return the facts of each event of this kind that a site's audit log records for the job."""
     files = sorted(audit_folder(site).glob("*.jsonl"))
     entries = [json.loads(line) for file in files for line in file.read_text().splitlines()]
     of_job = [each for each in entries if each["facts"].get("job") == f"{RESEARCH}/{JOB}"]
-    return [each["facts"]["round"] for each in of_job if each["event"].startswith("update")]
+    return [each["facts"] for each in of_job if each["event"] == event]
+
+
+def sent_updates(site):
+    """Return the round of each update that a site has sent for the job."""
+    return [facts["round"] for facts in recorded(site, "update")]
 
 
 def counted(page, series):
