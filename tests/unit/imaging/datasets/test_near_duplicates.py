@@ -5,6 +5,7 @@ import json
 import numpy as np
 import pytest
 from PIL import Image, ImageDraw, ImageOps
+from scipy import ndimage
 from tests.unit.imaging.datasets.repeated_scans import (
     brighter,
     compressed,
@@ -89,6 +90,20 @@ def test_a_volume_is_found_with_other_units_and_another_order_of_channels():
 def test_a_grid_that_is_printed_on_all_pictures_joins_no_patients():
     grid = 60 * (np.indices((1, 128, 128, 1))[1] % 6 < 2).astype(np.float32)
     assert groups_among(as_scan(picture_of(number)) + grid for number in range(8)) == []
+
+
+@pytest.mark.parametrize("turns", [0, 1])
+def test_different_limbs_with_the_streaks_of_one_detector_are_no_near_copies(turns):
+    random = np.random.default_rng(8)
+    rows, columns = np.ogrid[:256, :256]
+    streaks = [4 * ndimage.gaussian_filter1d(random.normal(size=256), 2)[:, None] for _ in range(8)]
+    scans = []
+    for streak in [*streaks, *streaks[:3]]:
+        limb = (np.abs(columns - random.uniform(110, 146)) < 16) & (rows < random.uniform(130, 170))
+        texture = 100 * ndimage.gaussian_filter(random.normal(size=limb.shape), 3)
+        grey = streak + ndimage.gaussian_filter(70.0 * limb, 3) + limb * texture + random.normal(size=limb.shape)
+        scans.append(as_scan(np.rot90(grey, turns)))
+    assert groups_among([*scans, 2 * scans[5]]) == [{5, 11}]
 
 
 def test_blank_scans_and_plain_shapes_are_no_near_copies():
