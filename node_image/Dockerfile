@@ -1,7 +1,6 @@
 # A hospital's images. Build them from the repository's root:
 #   docker build -f node_image/Dockerfile --target gateway .
 #   docker build -f node_image/Dockerfile --target trainer .
-# Releases up to 0.11 start `python3.11` in this image, so a later base needs a link of that name.
 ARG BASE_IMAGE=python:3.11-slim
 # The trainer's PyTorch: "lock", or "index" with TORCH_BUILD and TORCH_INDEX.
 ARG TORCH_FROM=lock

@@ -1,5 +1,4 @@
 # The operator. Build it from the repository's root: docker build -f operator/Dockerfile .
-# Releases up to 0.11 start `python3.11` in this image, so a later base needs a link of that name.
 ARG BASE_IMAGE=python:3.11-slim
 
 FROM ${BASE_IMAGE} AS wheel

@@ -2,7 +2,6 @@
 #   docker build -f server_image/Dockerfile --target aggregator .
 #   docker build -f server_image/Dockerfile --target tracker .
 #   docker build -f server_image/Dockerfile --target ingress-proxy .
-# Releases up to 0.11 start `python3.11` in this image, so a later base needs a link of that name.
 ARG BASE_IMAGE=python:3.11-slim
 
 FROM ${BASE_IMAGE} AS wheel

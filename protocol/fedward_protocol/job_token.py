@@ -25,16 +25,12 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 METADATA_KEY = "fedward-job-token-bin"
 """The gRPC metadata key under which a trainer sends its job token."""
-WORK_ORDER_KEY = "fedward-work-order-bin"
-"""The gRPC metadata key under which trainers of the first release send their job token."""
 
 MAX_ENVELOPE = 4096
 """Bytes of a signed job token at most: it travels in the headers of every call."""
 
 # Signed along with the token, so that a signature made by this key for another purpose can never pass as one.
 _PURPOSE = b"fedward job token 1\n"
-_PURPOSES = {"token": _PURPOSE, "order": b"fedward work order 1\n"}
-"""The bytes that precede a token's text when it is signed, by the JSON key that holds the text in the envelope."""
 
 Federation = Annotated[str, Field(pattern=r"^[a-z0-9.-]{1,253}$")]
 Attempt = Annotated[int, Field(ge=1)]
@@ -163,7 +159,7 @@ class JobToken(Frozen):
     hides_training_cases: bool = Field(False, exclude_if=lambda value: not value)
     """Whether a job without secure aggregation must withhold the number of training cases, as one with it does."""
     evaluation: EvaluationLimits | None = Field(None, exclude_if=lambda value: value is None)
-    exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
+    exports: Annotated[tuple[Export, ...], Field(max_length=2, exclude_if=lambda value: not value)] = ()
     """The measures of the trainer's throughput that the gateway may send to the hub."""
     crash_place: bool = Field(False, exclude_if=lambda value: not value)
     """Whether the gateway may report the exception type, file and line of a crash in the job's code to the hub."""
@@ -186,22 +182,14 @@ class JobToken(Frozen):
         return self
 
 
-class _WorkOrder(JobToken):
-    """A job token as the first release wrote it."""
-
-    token_id: Annotated[str, Field(min_length=1, max_length=64, alias="orderId")]
-    required_filters: Annotated[tuple[Filter, ...], Field(max_length=16, alias="floor")] = ()
-
-
 def sign(token: JobToken, key: Ed25519PrivateKey) -> bytes:
     """Sign a job token, and return its envelope: JSON that holds the token's text and the signature over it.
 
     Raises:
         ValueError: the token is too long for a call's metadata; shorten the patterns of the required filters.
     """
-    # Defaults are spelt out: they may differ in the gateway's version of this software. Not the exports': where there
-    # are none, trainers and gateways of the previous version, which do not have the field, must read the token too.
-    text = token.model_dump_json(by_alias=True, exclude=None if token.exports else {"exports"})
+    # Defaults are spelt out: they may differ in the gateway's version of this software.
+    text = token.model_dump_json(by_alias=True)
     signature = base64.b64encode(key.sign(_PURPOSE + text.encode())).decode()
     envelope = json.dumps({"token": text, "signature": signature}, separators=(",", ":"), ensure_ascii=False).encode()
     if len(envelope) > MAX_ENVELOPE:
@@ -217,13 +205,13 @@ def verify(envelope: bytes, key: Ed25519PublicKey, now: datetime, site: str) -> 
     Raises:
         RefusedError: JOB_TOKEN_MALFORMED, JOB_TOKEN_FORGED, JOB_TOKEN_EXPIRED or JOB_TOKEN_MISMATCH.
     """
-    form, text, signature = _open_envelope(envelope)
+    text, signature = _open_envelope(envelope)
     try:
-        key.verify(signature, _PURPOSES[form] + text)
+        key.verify(signature, _PURPOSE + text)
     except InvalidSignature as error:
         raise RefusedError(Reason.JOB_TOKEN_FORGED) from error
     try:
-        token = (_WorkOrder if form == "order" else JobToken).model_validate_json(text)
+        token = JobToken.model_validate_json(text)
     except ValidationError as error:
         detail = "this release cannot read what the operator signed; run the gateway from the operator's release"
         raise RefusedError(Reason.JOB_TOKEN_MALFORMED, detail) from error
@@ -245,26 +233,22 @@ def read(envelope: bytes) -> TokenSubject:
     Raises:
         RefusedError: JOB_TOKEN_MALFORMED.
     """
-    _, text, _ = _open_envelope(envelope)
+    text, _ = _open_envelope(envelope)
     try:
         return TokenSubject.model_validate_json(text)
     except ValidationError as error:
         _refuse_as_malformed(error)
 
 
-def _open_envelope(envelope: bytes) -> tuple[str, bytes, bytes]:
-    """Parse the JSON of a signed job token without verifying it, and return its format, its text and its signature.
-
-    The format is the JSON key that holds the text: "token", or "order" as the first release wrote it.
-    """
+def _open_envelope(envelope: bytes) -> tuple[bytes, bytes]:
+    """Parse the JSON of a signed job token without verifying it, and return its text and its signature."""
     if len(envelope) > MAX_ENVELOPE:
         raise RefusedError(Reason.JOB_TOKEN_MALFORMED, f"longer than {MAX_ENVELOPE} bytes")
     try:
         document = json.loads(envelope.decode("utf-8"))
-        form = "order" if "order" in document else "token"
-        if not isinstance(document, dict) or document.keys() != {form, "signature"}:
+        if not isinstance(document, dict) or document.keys() != {"token", "signature"}:
             raise ValueError("not an envelope")
-        return form, document[form].encode(), base64.b64decode(document["signature"], validate=True)
+        return document["token"].encode(), base64.b64decode(document["signature"], validate=True)
     except (ValueError, RecursionError, AttributeError, TypeError, binascii.Error) as error:
         _refuse_as_malformed(error)
 

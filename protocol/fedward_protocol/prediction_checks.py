@@ -42,7 +42,7 @@ def why_uncalibrated(plan: Plan) -> str:
     if not plan.training.prediction_checks:
         return "the model was trained without training.predictionChecks"
     if not plan.training.coarse_profile:
-        return "the model was trained without training.coarseProfile, which needs version 0.6 at the hub and all sites"
+        return "the model was trained without training.coarseProfile"
     return (
         f"the model has no usable profile of them; that takes a site with {FEWEST_PROFILED_PATIENTS} training "
         "patients, the pretrained encoder, and updates that are averaged without noise or gaps"

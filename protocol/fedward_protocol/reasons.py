@@ -75,15 +75,6 @@ class Reason(StrEnum):
     BACKOFF_LIMIT_EXCEEDED = "BackoffLimitExceeded"
     CANCELLED = "Cancelled"
 
-    @classmethod
-    def _missing_(cls, value: object) -> Reason | None:
-        return next((reason for reason in cls if reason.first_code == value), None)
-
-    @property
-    def first_code(self) -> str:
-        """This reason code as the first release spells it, with "WorkOrder" in place of "JobToken"."""
-        return self.value.replace("JobToken", "WorkOrder")
-
 
 _SENTENCES: dict[Reason, str] = {
     Reason.CERTIFICATE_MISSING: "the client has no certificate of this federation",

@@ -199,14 +199,12 @@ def status_of(reason: Reason) -> grpc.StatusCode:
     return _STATUS.get(reason, grpc.StatusCode.FAILED_PRECONDITION)
 
 
-async def abort(
-    context: grpc.aio.ServicerContext[Any, Any], error: RefusedError, *, code: str | None = None
-) -> NoReturn:
+async def abort(context: grpc.aio.ServicerContext[Any, Any], error: RefusedError) -> NoReturn:
     """End a gRPC call with the status and detail of `error`. Like gRPC's own abort, this always raises.
 
-    The trailing metadata carries the error's reason code, or `code` if that is given.
+    The trailing metadata carries the error's reason code.
     """
-    trailing = ((REASON_KEY, code or error.reason.value),)
+    trailing = ((REASON_KEY, error.reason.value),)
     await context.abort(status_of(error.reason), error.detail[:_MAX_DETAIL_LENGTH], trailing)
     raise AssertionError("abort always raises")
 

@@ -61,7 +61,7 @@ class BuiltInTask:
 
     @property
     def name_in_plans(self) -> TaskName | None:
-        """The value of `model.task` in a plan: None for segmentation, as sites of version 0.2 refuse that field."""
+        """The value of `model.task` in a plan: None for segmentation, so that stored plans keep their bytes."""
         return None if self is SEGMENTATION else self.name
 
 

@@ -397,7 +397,7 @@ def aggregate_round(
     else:
         accepted = [(update, path) for update, path in arrived if update.site not in refused]
         updates = [_open_weighted(update, path, model.layout, plan) for update, path in accepted]
-    # Sites of earlier releases send noise or masks for these, and others nothing.
+    # Whatever a site has sent for these must not change the model.
     unshared = unshared_tensors(model.layout, plan.model)
     updates = [replace(update, values=Without(update.values, unshared)) for update in updates]
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import AsyncIterator
 from functools import partial
 
-from fedward_protocol.datasets.traits import GATEWAY_TRAITS, Trait, known_traits
+from fedward_protocol.datasets.traits import GATEWAY_TRAITS, known_traits
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, peer_issued_at, to_message
 from fedward_protocol.scores.summaries import Summaries
@@ -31,8 +30,6 @@ from fedward_server.messages import (
 )
 from fedward_server.state import JobState, Phase, Step
 
-_UP_TO_0_9 = re.compile(r"fedward 0\.\d\.")
-"""The gateways that do not state whether `minCases` applies. Importing the table of capabilities would take 0.2 s."""
 _MAX_TEXT_LENGTH = 200
 
 log = logging.getLogger(__name__)
@@ -167,13 +164,6 @@ class Attendance:
                 pass
 
 
-def _read_traits(hello: pb.Hello) -> tuple[str, ...]:
-    traits = set(hello.traits)
-    if _UP_TO_0_9.match(hello.software):
-        traits.add(Trait.MAY_WITHHOLD_SCORES)
-    return known_traits(traits)
-
-
 def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined | None:
     check_not_dismissed(hello.site, state)
     check_job(hello.job, state)
@@ -182,7 +172,7 @@ def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined |
         validation=hello.validation_cases,
         skipped=hello.skipped_cases,
         set_aside=hello.set_aside_cases,
-        traits=_read_traits(hello),
+        traits=known_traits(hello.traits),
     )
     site = state.sites[hello.site]
     has_counts = any((cases.training, cases.validation, cases.skipped, cases.set_aside))

@@ -95,7 +95,7 @@ class UnmaskedMean:
 
     def read(self, name: str, start: int, stop: int) -> Values:
         """Return the mean of elements start…stop of a tensor."""
-        # Only gateways of version 0.9 and earlier send an alias, so its masks do not cancel out.
+        # Only some stored updates of an open round hold an alias, so its masks do not cancel out.
         name = self._aliases.get(name, name)
         total = np.zeros(stop - start, np.uint32)
         for file in self._files:

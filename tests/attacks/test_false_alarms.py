@@ -4,20 +4,18 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
-from tests.unit.node.scoring import divided_job, grouped, new_job, released, subgroups_of, trainers_evaluation
+from tests.unit.node.factories import refusal_of
+from tests.unit.node.scoring import answered, divided_job, grouped, new_job, released, subgroups_of, trainers_evaluation
 
 import fedward
 from fedward_imaging.segmentation.label_check.comparison import MaskAgreement
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
 from fedward_node.gateway.scores.samples import Coverage
 from fedward_protocol.job_token import EvaluationLimits
-from fedward_protocol.scores.described import fewest_described
-from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.reasons import Reason
 
 FALSE_ALARM = None
-TRAINERS = ["built-in", "program", "version 0.8"]
+TRAINERS = ["built-in", "program"]
 
 
 def patients(count, *drawn, marked=()):
@@ -40,11 +38,7 @@ def evaluation(site, rows, trainer="built-in", **columns):
         values |= {f"{measure}_{region}": own for region, own in zip(regions, scores, strict=True)}
     drawn = {region: [row.get(region) is not FALSE_ALARM for row in rows] for region in regions}
     scores = fedward.Scores(replace(per_case(values).single, drawn=None if trainer == "program" else drawn))
-    sent = trainers_evaluation(site, grouped(scores, **columns), test=True)
-    if trainer == "version 0.8":
-        sent.summaries.ClearField("group_sizes")
-        sent.summaries.cases.ClearField("described")
-    return sent
+    return trainers_evaluation(site, grouped(scores, **columns), test=True)
 
 
 async def leaves(site, rows, trainer="built-in", min_cases=5):
@@ -86,11 +80,17 @@ async def test_the_only_patient_with_two_regions_does_not_follow_from_the_region
     assert len((await leaves(site, rows[1:], trainer)).metrics) == 6
 
 
-async def test_an_earlier_trainers_only_real_distance_stays_if_every_dice_is_0(site):
-    new_job(site, classifies=False)
-    sent = trainers_evaluation(site, per_case({"dice": [0.0] * 12, "hd95": [41.5] + [373.13] * 11}))
-    sent.summaries.ClearField("group_sizes")
-    assert set((await released(site, sent, min_cases=5)).metrics) == {"dice"}
+@pytest.mark.parametrize("left_out", ["group_sizes", "described"])
+async def test_a_trainer_that_does_not_say_whom_its_scores_describe_is_refused(site, left_out):
+    divided_job(site, {"sex": ("female", "male")})
+    rows = patients(11, "tumour") + patients(9, marked=["tumour"])
+    test = evaluation(site, rows, sex=["female"] * 10 + ["male"] * 10)
+    (test.summaries if left_out == "group_sizes" else test.summaries.cases).ClearField(left_out)
+
+    call = await answered(site, test, evaluation=EvaluationLimits(subgroups=("sex",)), min_cases=5)
+
+    assert await refusal_of(call.read()) is Reason.BAD_METRICS
+    assert site.hub.received.empty()
 
 
 async def test_missed_patients_count_so_that_a_failing_model_is_reported(site):
@@ -105,12 +105,11 @@ async def test_a_programs_fixed_scores_fill_no_group_whatever_the_metric_is_call
     assert set((await released(site, trainers_evaluation(site, scores), min_cases=5)).metrics) == {"is_right"}
 
 
-@pytest.mark.parametrize("trainer", ["built-in", "version 0.8"])
-async def test_a_subgroup_needs_enough_ill_patients(site, trainer):
+async def test_a_subgroup_needs_enough_ill_patients(site):
     for ill_men, expected in ((5, ["female", "male"]), (4, []), (1, [])):
         divided_job(site, {"sex": ("female", "male")})
         rows = patients(10 + ill_men, "tumour") + patients(9, marked=["tumour"])
-        test = evaluation(site, rows, trainer, sex=["female"] * 10 + ["male"] * (ill_men + 9))
+        test = evaluation(site, rows, sex=["female"] * 10 + ["male"] * (ill_men + 9))
         left = await released(site, test, evaluation=EvaluationLimits(subgroups=("sex",)), min_cases=5)
         assert list(subgroups_of(left)) == expected
 
@@ -137,8 +136,3 @@ async def test_the_label_check_sends_no_dice_of_one_patient(site, liver, labels)
     sent.summaries.label_check.CopyFrom(evidence.message())
     left = (await released(site, sent, min_cases=5)).summaries
     assert (list(left.label_check.by_label) if left.HasField("label_check") else None) == labels
-
-
-@given(st.lists(st.floats(0.001, 0.999), max_size=12), st.lists(st.sampled_from([0.0, 1.0]), max_size=30))
-def test_the_sums_of_an_earlier_trainer_never_count_a_fixed_score(measured, fixed):
-    assert bool(measured) <= fewest_described(summarise(measured + fixed)) <= len(measured)

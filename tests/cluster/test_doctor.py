@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +13,6 @@ from hack.federation.helm import CHARTS, MISSING, VALUES, helm, render, run
 from hack.federation.operators import GROUP, ROOT, end_pod, grant, make, names, resource, the_pod
 from hack.kube.waiting import wait_until
 
-from fedward_cli.cluster.doctor import examine
 from fedward_cli.cluster.gpu_check import check_gpu
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm() is None, reason=MISSING)]
@@ -107,23 +105,3 @@ def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation,
     assert "nvidia.com/gpu" in [each["key"] for each in pod["spec"]["tolerations"]]
     assert {"GPU:       Tesla T4, 14.6 GiB", "precision: float16", "driver:    580.65"} <= set(lines)
     assert pod["metadata"]["name"] not in names(plane, f"/api/v1/namespaces/{installed}/pods")
-
-
-def test_the_doctor_finds_an_open_policy_without_an_operator_that_reports_it(federation, installed):
-    plane, kubectl = federation.hospital, kubectl_of(federation.hospital)
-
-    def found():
-        findings = examine(installed, kubectl).findings
-        return {each.reason: each.message for each in findings if each.reason.startswith("Network")}
-
-    make(plane, f"{GROUP}/namespaces/{installed}/sitepolicies", resource("SitePolicy", "policy", installed, POLICY))
-    assert not found(), "the chart's own policies open nothing"
-    by_common_label = {"podSelector": {"matchLabels": {"sidecar.istio.io/inject": "false"}}, "egress": [{}]}
-    path = f"/apis/networking.k8s.io/v1/namespaces/{installed}/networkpolicies"
-    make(plane, path, {"metadata": {"name": "proxy"}, "spec": by_common_label})
-    (reference,) = re.findall(r"proxy@\w+", found()["NetworkPolicyOpen"])
-    run(
-        *("upgrade", "fedward", CHARTS["site"], "--namespace", installed, "--kubeconfig", plane.admin_kubeconfig),
-        *("--reset-then-reuse-values", "--set", f"networkPolicy.accepted={{{reference}}}"),
-    )
-    assert list(found()) == ["NetworkPolicyAccepted"]

@@ -160,7 +160,7 @@ def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
     """Wait until the site's operator has acted on a refusal.
 
     Raises:
-        ClusterError: The operator has not acted in time. An operator of version 0.2 ignores refusals.
+        ClusterError: The operator has not acted in time.
     """
     namespace = request.found["metadata"]["namespace"]
 

@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from pydantic import ValidationError
 
 from fedward_cli.cluster.firewall import examine_firewalls
-from fedward_cli.cluster.isolation import check_amazon_egress, check_network_policies, other_policy_kinds
+from fedward_cli.cluster.isolation import check_amazon_egress, other_policy_kinds
 from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, KindUnknownError, Kubectl, find, kubectl, listed
 from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
 from fedward_cli.cluster.pod_security import examine_pod_security
 from fedward_cli.cluster.prometheus import examine_monitoring
+from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.diagnosis import (
     CHECKED,
     HUB_OPERATOR,
-    SITE_OPERATOR,
     Level,
     ObjectProblem,
     check_proxy,
@@ -26,7 +26,7 @@ from fedward_operator.diagnosis import (
 )
 from fedward_operator.manifests import Manifest
 from fedward_operator.naming import LABEL_COMPONENT, STANDBY
-from fedward_operator.site.terms import describe_rules, enforced_policy
+from fedward_operator.site.terms import describe_rules
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
 def _rules_in_force(objects: list[Manifest]) -> Iterator[str]:
     for found in (each for each in objects if each["kind"] == "SitePolicy"):
         try:
-            policy = enforced_policy(found)
+            policy = SitePolicySpec.model_validate(found.get("spec"))
         except ValidationError:
             continue  # its condition Ready reports that
         for dataset in policy.datasets:
@@ -148,17 +148,9 @@ def _examine_proxies(objects: list[Manifest], run: Kubectl) -> Iterator[ObjectPr
 
 def _examine_isolation(objects: list[Manifest], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
     """Return the gaps in the network isolation of the sites' trainers, and the checks that could not be made."""
-    policies = [each for each in objects if each["kind"] == "SitePolicy"]
-    if not policies:
+    if not any(each["kind"] == "SitePolicy" for each in objects):
         return [], []
-    operators = {each["metadata"]["namespace"]: each for each in deployments_named(SITE_OPERATOR, objects)}
     findings, unchecked = list(check_amazon_egress(run)), []
-    for policy in policies:
-        if operator := operators.get(policy["metadata"]["namespace"]):
-            try:
-                findings += check_network_policies(operator, policy, run)
-            except ForbiddenError as error:
-                unchecked.append(f"whether a network policy opens trainers; that takes the right to {error.right}")
     try:
         others = other_policy_kinds(run)
     except ClusterError:  # kubectl fails if any of the cluster's API services is down

@@ -72,6 +72,6 @@ def _try_connections(operator: Manifest, run: Kubectl) -> Iterator[ObjectProblem
     elif job_failure:
         message = (
             f"{address} answers under the TLS server name {api_name}, but not under a job's ({job_failure}). "
-            f"Allow {names_of_jobs(federation)} in the firewall. A hub before release 0.8 never answers this check"
+            f"Allow {names_of_jobs(federation)} in the firewall"
         )
         yield ObjectProblem(Level.WARNING, subject, reasons.JOB_NAMES_UNANSWERED, message, command)

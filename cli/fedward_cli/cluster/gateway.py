@@ -111,7 +111,7 @@ def job_losses(namespace: str | None, dataset: str, same_patients: Sequence[str]
     """Return the losses of the jobs on a dataset and on the datasets in `same_patients`.
 
     Raises:
-        ClusterError: the gateway cannot be asked, or is older than 0.7.
+        ClusterError: the gateway cannot be asked.
     """
     answer = ask(namespace, "losses", dataset, *same_patients)
     return JobLosses(
@@ -124,7 +124,7 @@ def cohort_counts(namespace: str | None, datasets: Sequence[str]) -> tuple[Cohor
     """Return the numbers of patients of each job that has read one of these datasets, the oldest first.
 
     Raises:
-        ClusterError: The gateway cannot be asked, or is older than 0.10.
+        ClusterError: The gateway cannot be asked.
     """
     return tuple(CohortCounts(**each) for each in ask(namespace, "cohorts", *datasets))
 

@@ -52,8 +52,6 @@ def _pod(namespace: str, run: Kubectl) -> Manifest:
         raise ClusterError(f"there is no site in the namespace {namespace}: name its release's namespace with -n")
     arguments = operator["spec"]["template"]["spec"]["containers"][0]["args"]
     settings = dict(each.split("=", 1) for each in arguments if "=" in each)
-    if "--pod-template" not in settings:
-        raise ClusterError("this site's version has no GPU check: upgrade its chart")
     policies = listed(run, "sitepolicies.fedward.io", *within(namespace))
     try:
         policy = next(

@@ -99,7 +99,7 @@ def _program(namespace: str | None, *arguments: str) -> Iterator[tuple[IO[bytes]
             yield streams
     except ClusterError as error:
         if "No module named" in str(error):
-            raise ClusterError("this gateway's release lacks the command; upgrade the site to 0.6") from error
+            raise ClusterError("this gateway's release lacks the command; upgrade the site") from error
         raise
     except (OSError, ValueError) as error:
         raise ClusterError(f"the command was interrupted ({error}); fedward audit status shows what is left") from error

@@ -144,7 +144,7 @@ def invite(
     created = json.loads(run(["create", "token", INVITATION, "--duration", duration, "-o", "json", *home]))
     token, ends = created["status"]["token"], created["status"]["expirationTimestamp"]
     data = hub["data"]
-    address = data.get("address") or data["door"]  # its name in the first release
+    address = data["address"]
     warning = without_standby or shortened(token, lifetime)
     return Invitation(site, data["federation"], address, ca["data"]["ca.crt"], token, ends, is_manual, warning)
 
@@ -182,7 +182,7 @@ def shortened(token: str, requested: timedelta) -> str | None:
     hour = timedelta(hours=1)
     return (
         f"the hub's API server limits tokens to {lifetime / hour:g} hours. Invitations expire that early, and a site "
-        f"of release 0.5 or earlier that cannot reach the hub for more than {validity.reserve // hour} hours may need "
+        f"without a standby token that cannot reach the hub for more than {validity.reserve // hour} hours may need "
         "a new one"
     )
 

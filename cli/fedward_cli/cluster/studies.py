@@ -34,7 +34,7 @@ def approve_study(request: Request, digest: str, last_day: str, run: Kubectl = k
     """Approve a job and its study, and wait until the site's operator has accepted that.
 
     Raises:
-        ClusterError: The operator has not accepted it in time. One before version 0.10 never does.
+        ClusterError: The operator has not accepted it in time.
     """
     namespace = request.found["metadata"]["namespace"]
     approve_job(request, run, study_annotation(digest, last_day))

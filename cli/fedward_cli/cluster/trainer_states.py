@@ -62,9 +62,7 @@ def after_decline(site_job: Manifest) -> str:
     `site_job` is the object as it was read before the decline.
     """
     if _verdict(site_job) != reasons.DECLINED:
-        return (
-            "From version 0.5 on, the site also deletes the trainer's volume, with its preprocessed scans and scores."
-        )
+        return "The site also deletes the trainer's volume, with its preprocessed scans and scores."
     name, namespace = site_job["metadata"]["name"], site_job["metadata"]["namespace"]
     return (
         "It was declined before, so nothing is deleted now. If that was before version 0.5, delete its "

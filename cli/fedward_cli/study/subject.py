@@ -35,7 +35,7 @@ from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
 from fedward_operator.site.studies import outlasts_its_job
 from fedward_operator.site.study_terms import study_digest
-from fedward_operator.site.terms import enforced_policy, find_refusal
+from fedward_operator.site.terms import find_refusal
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.datasets.held_out import CohortCounts
 from fedward_protocol.datasets.split_sizes import SplitSizes
@@ -287,7 +287,7 @@ def _read_policy(
     """
     try:
         (found,) = listed(run, "sitepolicies.fedward.io", *within(namespace))
-        policy = enforced_policy(found).for_dataset(dataset)
+        policy = SitePolicySpec.model_validate(found.get("spec")).for_dataset(dataset)
         status = status_of_policy(found)
         results = map(InspectedDataset.model_validate, status.get("datasets") or ())
         isolated = conditions.find(status.get("conditions") or (), isolation.CONDITION)

@@ -119,7 +119,7 @@ def copies_of(
 
 
 def _read_query() -> NameQuery | None:
-    """Read the next line of standard input. The query comes this way because a gateway up to 0.8 ignores it there."""
+    """Read the next line of standard input. The query comes this way because no log of the cluster shows it."""
     line = "" if sys.stdin.isatty() else sys.stdin.readline().strip()
     return NameQuery.model_validate_json(line) if line else None
 

@@ -136,7 +136,7 @@ class Agent:
         self._program = program
         self._gateway = gateway
         self._backoff = backoff
-        self._state = State(assignment.state, assignment.plan)
+        self._state = State(assignment.state, assignment.plan, token.min_cases)
         self._folder = assignment.state
         self._evaluations = Evaluations(assignment.state, assignment.plan)
         has_channels = self._plan.model.is_built_in and len(self._plan.data.modalities) > 1
@@ -365,7 +365,7 @@ class Agent:
         self._activity.end()
         self._report(instruction.round, "submit")
         path = self._state.update_path(instruction.round)
-        cases = detach_cases(header.report, self._session.welcome)
+        cases = detach_cases(header.report)
         await self._retry(lambda token: self._gateway.submit(token, header, path, cases))
 
     async def _make_update(self, instruction: pb.Train) -> pb.UpdateHeader:
@@ -383,7 +383,7 @@ class Agent:
             model=model,
             output=draft,
             evaluates=instruction.evaluate and evaluation is None,
-            contributed_round=self._contributed_round(instruction),
+            contributed_round=instruction.contributed_round,
             best_round=instruction.best_round,
             update_format=self._update_format(),
             scores_sample=is_sample,
@@ -466,7 +466,7 @@ class Agent:
             model=model,
             output=None,
             evaluates=True,
-            contributed_round=self._contributed_round(instruction),
+            contributed_round=instruction.contributed_round,
             was_absent=instruction.lacks_site,
         )
 
@@ -486,15 +486,6 @@ class Agent:
             found = await asyncio.to_thread(gains, federated, alone, test.metrics, self._program.min_cases)
             test.summaries.MergeFrom(Summaries(gains=found).message())
             self._evaluations.store_test(test)
-
-    def _contributed_round(self, instruction: pb.Train | pb.Evaluate) -> int:
-        """Return the last round in which this site's update was aggregated; 0 if none is known."""
-        if instruction.HasField("contributed_round"):
-            return instruction.contributed_round
-        # Hubs of earlier releases do not send it, but with a full quorum every site was part of every round.
-        if self._plan.rounds.quorum == len(self._plan.sites):
-            return instruction.model.round
-        return 0
 
     async def _stored_evaluation(self, ref: pb.ModelRef, is_sample: bool) -> pb.Evaluation | None:
         """Return the stored validation of a model, unless one of its patients has opted out since."""

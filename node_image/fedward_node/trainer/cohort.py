@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import secrets
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
@@ -15,7 +14,7 @@ import grpc
 from fedward_node.trainer.erasure import copies_at_rest, copies_of_results, stored_tests, stored_validations
 from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_node.trainer.session import GatewayClient, explain
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
+from fedward_protocol.datasets.cohort import KEY_FILE, Cohort, key_id
 from fedward_protocol.datasets.enrolment import CohortFolder, listed_patients
 from fedward_protocol.datasets.erasure import Selection
 from fedward_protocol.files import write_file
@@ -27,9 +26,6 @@ _log = logging.getLogger(__name__)
 
 class CohortKeeper:
     """Keeps the job's cohort, its fixed list of cases and splits, in step between gateway and training program.
-
-    If the site provides no key for pseudonyms, as in version 0.2, the cohort is stored only in the trainer's state
-    folder.
 
     Args:
         data: the dataset's folder.
@@ -44,7 +40,6 @@ class CohortKeeper:
         self._state = state
         self._folder = CohortFolder.of_trainer(state)
         self._site_key = job_token.with_name(KEY_FILE)
-        self._is_durable = self._site_key.exists()
         self._opt_outs = OptOutWatcher(data)
         self._reported = b""
 
@@ -52,18 +47,16 @@ class CohortKeeper:
         """Fetch the cohort from the gateway and write it, with its key, for the training program to read at its start.
 
         Raises:
-            RefusedError: the cohort was fixed with another key, or the opt-outs cannot be read.
+            RefusedError: the site's key is missing or is not that of the cohort, or the opt-outs cannot be read.
         """
+        if not self._site_key.exists():
+            raise RefusedError(Reason.DATASET_UNREADABLE, f"the site's key for cohorts is missing: {self._site_key}")
         folder = self._folder
         await self._opt_outs.has_changed()  # the program reads the same lists when it starts
         write_file(folder.data, os.fsencode(self._data.resolve()))
         folder.found.unlink(missing_ok=True)
-        cohort = await self._read_from_gateway(token) if self._is_durable else None
-        if cohort is None:
-            _log.warning("the site's release stores no cohorts: with a new pod, added cases can move the split")
-            if not folder.key.exists():
-                write_file(folder.key, secrets.token_bytes(KEY_NBYTES))
-            return
+        ancestors = [each.job.uid for each in self._plan.ancestors]
+        cohort = Cohort.parse(await self._gateway.read_cohort(token, self._plan.model.initial or "", ancestors))
         key = self._site_key.read_bytes()
         if cohort.key not in ("", key_id(key)):
             detail = "the site's key for cohorts has changed since this job, or the one it continues, began; restore it"
@@ -90,9 +83,7 @@ class CohortKeeper:
         await asyncio.to_thread(self._erase_outdated_validations, cohort)
         uncovered = await self._send(token, found)
         if departed := cohort.departed():
-            # A gateway of 0.4 keeps their fingerprints, and would refuse the next cohort without them.
-            stored = await self._read_from_gateway(token) if self._is_durable else None
-            found = (stored or cohort.without_fingerprints(departed)).to_json()
+            found = cohort.without_fingerprints(departed).to_json()
             write_file(self._folder.found, found)
         write_file(self._folder.fixed, found)
         if uncovered is not None:
@@ -145,8 +136,6 @@ class CohortKeeper:
 
     async def _send(self, token: bytes, cohort: bytes) -> RefusedError | None:
         """Send the cohort to the gateway. HELD_OUT_CHANGED is returned, so that the caller can finish an erasure."""
-        if not self._is_durable:
-            return None
         try:
             await self._gateway.keep_cohort(token, cohort)
         except (RefusedError, grpc.aio.AioRpcError) as error:
@@ -183,13 +172,3 @@ class CohortKeeper:
     def _erase(self, cohort: Cohort, patients: Collection[str]) -> None:
         for copy in copies_of_results(self._state, Selection(self._folder.key.read_bytes(), cohort, patients)):
             copy.erase()
-
-    async def _read_from_gateway(self, token: bytes) -> Cohort | None:
-        ancestors = [each.job.uid for each in self._plan.ancestors]
-        try:
-            return Cohort.parse(await self._gateway.read_cohort(token, self._plan.model.initial or "", ancestors))
-        except grpc.aio.AioRpcError as error:
-            if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                raise
-        self._is_durable = False
-        return None

@@ -74,7 +74,7 @@ class Handover:
         if not files:
             _log.warning("this site has trained no values of model.local, so its copy of the model is incomplete")
             return
-        # Hubs of earlier releases do not name the best round in time, so only later values may be left.
+        # A site that joined after the final model's round has only later values.
         chosen = max((each for each in files if each <= model_round), default=min(files))
         await self._send(LOCAL, files[chosen], chosen)
 

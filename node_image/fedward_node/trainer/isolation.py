@@ -21,7 +21,7 @@ def check_isolation() -> None:
     Raises:
         RefusedError: it is not isolated.
     """
-    if addresses := os.environ.get("FEDWARD_POD_IPS"):  # operators before 0.5 do not set it
+    if addresses := os.environ.get("FEDWARD_POD_IPS"):
         check_address_families(addresses.split(","))
     # Some clusters put a name into KUBERNETES_SERVICE_HOST, and the pod has no DNS.
     host = os.environ.get("KUBERNETES_PORT_443_TCP_ADDR") or os.environ["KUBERNETES_SERVICE_HOST"]

@@ -94,7 +94,7 @@ class GatewayClient:
     async def until_silent(self) -> AsyncIterator[None]:
         """Raise TimeoutError in the `with` block if it lasts too long while no chunk of a model download arrives.
 
-        Each chunk restarts the timer, because older gateways hold back heartbeats while they send a model.
+        Each chunk restarts the timer, because a download shows that the connection works.
         """
         async with asyncio.timeout(SILENCE_S) as silence:
             self._silences.add(silence)
@@ -359,7 +359,7 @@ class Session:
     def send(self, evaluation: pb.Evaluation) -> None:
         """Send an evaluation. If the stream breaks first, the hub will request it again."""
         message = pb.SiteMessage(evaluation=evaluation)
-        for chunk in detach_cases(message.evaluation, self.welcome):
+        for chunk in detach_cases(message.evaluation):
             self._outbox.put_nowait(pb.SiteMessage(cases_chunk=chunk))
         self._outbox.put_nowait(message)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from fedward_node.trainer.migrations import lacks_group_sizes, may_hold_covariance
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
@@ -12,7 +13,9 @@ from fedward_protocol.wire import federation_pb2 as pb
 class State:
     """Stores a trainer's models, evaluations and updates for one plan, in a folder that survives a restart."""
 
-    def __init__(self, root: Path, plan: Plan) -> None:
+    def __init__(self, root: Path, plan: Plan, min_cases: int = 0) -> None:
+        self._plan = plan
+        self._min_cases = min_cases
         self._folder = root / plan.digest().hex()[:16]
         for name in ("models", "evaluations", "updates"):
             (self._folder / name).mkdir(parents=True, exist_ok=True)
@@ -29,7 +32,10 @@ class State:
     def evaluation(self, model_digest: bytes, *, is_sample: bool = False) -> pb.Evaluation | None:
         """Return a model's evaluation on all validation patients or on the sample of them, if there is one."""
         record = self._evaluation_path(model_digest, is_sample)
-        return pb.Evaluation.FromString(record.read_bytes()) if record.exists() else None
+        if not record.exists():
+            return None
+        stored = pb.Evaluation.FromString(record.read_bytes())
+        return None if lacks_group_sizes(stored.summaries, self._min_cases) else stored
 
     def store_evaluation(self, evaluation: pb.Evaluation) -> None:
         """Store an evaluation by its model's digest."""
@@ -49,6 +55,8 @@ class State:
         record = self.update_path(round_number).with_suffix(".pb")
         header = pb.UpdateHeader.FromString(record.read_bytes()) if record.exists() else None
         if header is None or header.model_digest != model_digest:
+            return None
+        if lacks_group_sizes(header.report.summaries, self._min_cases) or may_hold_covariance(self._plan):
             return None
         path = self.update_path(round_number)
         return header if path.exists() and digest_file(path).digest == header.digest else None

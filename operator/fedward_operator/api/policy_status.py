@@ -108,7 +108,5 @@ class SitePolicyStatus(Resource):
         description="Results of the inspections, which run in pods without network access",
         json_schema_extra=keyed_by("name"),
     )
-    inherits_rules: bool | None = Field(
-        None, description="True if datasets inherit single rules; before 0.9, their sections replaced the policy's"
-    )
+    inherits_rules: bool | None = Field(None, description="Always true: datasets inherit single rules")
     conditions: Conditions = ()

@@ -1,7 +1,6 @@
 """The priority that the hub gives a job in a site's queue, called its turn, as an annotation of the SiteJob.
 
-It also carries the job's progress and end. It is not in the spec, because sites of 0.2 cannot store a spec with
-unknown fields.
+It also carries the job's progress and end. It is not in the spec, which a hospital approves.
 """
 
 from __future__ import annotations

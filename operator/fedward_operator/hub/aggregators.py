@@ -81,8 +81,7 @@ class Aggregators:
             UnavailableError: it did not answer.
         """
         _, progress = self._progress[key]
-        # An aggregator before 0.10 reports no list, and would ignore one.
-        if not progress.HasField("excused") or progress.state in rpc.FINAL_STATES:
+        if progress.state in rpc.FINAL_STATES:
             return
         if sites != set(progress.excused.sites) or not scheduled.issubset(progress.excused.scheduled):
             excused = pb.Excused(sites=sorted(sites), scheduled=sorted(scheduled))

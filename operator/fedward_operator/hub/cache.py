@@ -60,7 +60,7 @@ class Heartbeat:
         offer: the status that the site publishes about itself in an annotation of the Lease; empty if it is invalid.
         announced_ca: the fingerprint of the CA that the hub has written into the Lease for the site.
         statistics: the annotation with the site's dataset statistics; it is parsed only when a plan is made.
-        may_fall_back: whether the site may train on CPUs what asks for a GPU. Sites before 0.10 do not rule that out.
+        may_fall_back: whether the site may train on CPUs what asks for a GPU.
         schedule: the annotation with the site's schedule; it too is parsed only when a plan is made.
     """
 

@@ -102,12 +102,7 @@ def current_duration(seen: Observed) -> DurationInStatusDict | None:
         is_outdated = bool(needed_gpu) and not needing_gpu  # it assumed CPUs that no longer train
         return {**known, "sitesNeedingGpu": needing_gpu} if known and not is_outdated else None
     planned = known or {}
-    if progress.closed_rounds_seconds:
-        seconds, remaining_s = measured_seconds(progress, planned.get("phases", {}))
-    else:  # an aggregator of 0.9, which continues its job through an upgrade
-        rounds = seen.rounds * (2 if seen.spec.evaluation.train_alone else 1)
-        seconds = rounds * progress.round_seconds
-        remaining_s = max(0, rounds - progress.round + 1) * progress.round_seconds
+    seconds, remaining_s = measured_seconds(progress, planned.get("phases", {}))
     return {
         **planned,
         "remainingSeconds": _shown(remaining_s),

@@ -130,10 +130,8 @@ def _published(dataset: str, heartbeat: Heartbeat | None) -> PublishedDataset | 
     opt_in = f'set share: statistics for the dataset "{dataset}" in the SitePolicy'
     if heartbeat is None:
         return f"connect the site, and {opt_in}"
-    if not heartbeat.statistics:
-        return f"upgrade the site, and {opt_in}"
     try:
-        found = _PUBLISHED.validate_json(heartbeat.statistics).get(dataset)
+        found = _PUBLISHED.validate_json(heartbeat.statistics or "{}").get(dataset)
     except ValidationError:
         return _UNREADABLE
     offered = heartbeat.offer.datasets

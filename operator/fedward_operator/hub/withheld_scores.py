@@ -240,7 +240,7 @@ class Outlook:
         data = self._plan.data
         if data.fit_split or data.fold or self._plan.model.initial:
             return ""
-        return "set data.fitSplit (all sites need version 0.10), "
+        return "set data.fitSplit, "
 
     def _proviso(self, affected: Mapping[str, Answer]) -> str:
         """Return the condition of a warning that rests on the job's fractions, and not on a counted split."""

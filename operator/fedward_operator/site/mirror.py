@@ -124,7 +124,7 @@ class Mirror:
 
     async def _copy_status(self, source: SiteJobView, copy: SiteJobView) -> None:
         status = status_for_hub(copy.status, copy.hub_generation)
-        if source.turn is not None and "queuePosition" in copy.status:  # a hub of 0.2 refuses the field
+        if "queuePosition" in copy.status:
             status["queuePosition"] = copy.status["queuePosition"]
         if status == source.status:
             return

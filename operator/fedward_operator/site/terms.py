@@ -11,9 +11,8 @@ from datetime import datetime
 
 from fedward_operator import reasons
 from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.api.policy import DatasetPrivacy, Privacy, SitePolicySpec
+from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import read_time
-from fedward_operator.manifests import Manifest
 from fedward_operator.site.views import SiteJobView
 
 Objection = tuple[str, str]
@@ -56,23 +55,6 @@ def find_refusal(job: SiteJobView) -> Objection | None:
         return (reasons.DECLINED, "the hospital declined the job before its site was restored") if is_standing else None
     because = f": {job.decline_reason}" if job.decline_reason else ""
     return reasons.DECLINED, f"the hospital has declined the job{because}"
-
-
-def enforced_policy(stored: Manifest) -> SitePolicySpec:
-    """Return a cluster's SitePolicy as its operator enforces it, which may be of an earlier release than the caller.
-
-    Raises:
-        ValidationError: the policy is invalid.
-    """
-    policy = SitePolicySpec.model_validate(stored.get("spec"))
-    if (stored.get("status") or {}).get("inheritsRules") or not any(each.privacy for each in policy.datasets):
-        return policy
-    datasets = []
-    for dataset in policy.datasets:
-        sections = {name: value for name, value in dataset.privacy or () if value is not None}
-        privacy = DatasetPrivacy.model_validate(dict(policy.privacy) | sections)
-        datasets.append(dataset.model_copy(update={"privacy": privacy}))
-    return policy.model_copy(update={"datasets": tuple(datasets), "privacy": Privacy()})
 
 
 def describe_rules(policy: SitePolicySpec, dataset: str) -> str:

@@ -199,14 +199,10 @@ def view_inspection_pod(item: Manifest) -> PodView:
     `owner` is set to the uid of the pod's Job, because later inspections reuse the Job's name.
     """
     status = item.get("status") or {}
-    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
-    states = [each.get("state") or {} for each in containers]
+    states = [each.get("state") or {} for each in status.get("containerStatuses") or ()]
     messages = [state["terminated"].get("message", "") for state in states if "terminated" in state]
     pod = view_pod(item)
     is_whole = len(messages) == len(states) or pod.phase in ("Succeeded", "Failed")
-    # An inspection that an operator of 0.3 started may be an init container, during which a pod is still pending.
-    has_started = any("running" in state or "terminated" in state for state in states)
-    phase = "Running" if pod.phase == "Pending" and has_started else pod.phase
     starts = filter(None, ((state.get("running") or {}).get("startedAt") for state in states))
     report = "".join(messages) if is_whole else ""
-    return replace(pod, owner=pod.controller, phase=phase, report=report, running_since=min(starts, default=None))
+    return replace(pod, owner=pod.controller, report=report, running_since=min(starts, default=None))

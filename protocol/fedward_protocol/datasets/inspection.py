@@ -129,12 +129,11 @@ class Report:
         patients: the number of patients with usable cases.
         small_groups: the codes of the warnings and problems that affect fewer patients than the policy's `minCases`, or
             that leave fewer than that unaffected.
-        opt_outs: how many lines of the opt-out lists match the dataset's patients; None from a trainer image before
-            0.4.
-        declares_patients: whether the dataset declares each case's patient; None from a trainer image before 0.7.
-        declared_split: the patients by the dataset's own split; None from a trainer image before 0.10.
-        size: the number and size of the scans, if no statistics were requested; None before 0.10.
-        content_digest: a hash of all cases with their scans and labels; None before 0.10.
+        opt_outs: how many lines of the opt-out lists match the dataset's patients.
+        declares_patients: whether the dataset declares each case's patient.
+        declared_split: the patients by the dataset's own split.
+        size: the number and size of the scans, if no statistics were requested.
+        content_digest: a hash of all cases with their scans and labels.
     """
 
     inspection: Inspection
@@ -155,7 +154,6 @@ class Report:
         """
         text = f"{self.inspection.write()}\n{json.dumps(dict(self.warnings))}\n"
         packed = pack_statistics(self.statistics) if self.statistics else ""
-        # Last, because operators of 0.2 read three lines.
         groups = "" if self.patients is None else f"\n{json.dumps([self.patients, self.small_groups])}"
         if self.opt_outs is not None:
             groups = (groups or "\n") + f"\n{json.dumps(self.opt_outs.model_dump(exclude_defaults=True))}"
@@ -223,8 +221,7 @@ def show_counts(counts: Mapping[str, int]) -> str:
 def pack_statistics(statistics: Statistics) -> str:
     """Compress statistics into one line of ASCII.
 
-    The line holds two zlib streams. The second has the fields that a hub of version 0.2 would refuse, because such a
-    hub reads only the first.
+    The line holds two zlib streams. Stored statistics and the last release have this format, so it stays.
     """
     # Columns compress better than rows.
     columns = {name: [getattr(label, name) for label in statistics.labels] for name in LabelStatistics.model_fields}

@@ -89,7 +89,7 @@ class Statistics(Frozen):
     sided_axes: tuple[Axis, ...] = Field(
         (), max_length=3, description="Axes along which two labels of similar size keep their order, as kidneys do"
     )
-    # With a default in the schema, the API server would add the field, and an operator of 0.2 would refuse it.
+    # With a default in the schema, the API server would add the field to stored statistics.
     targets: tuple[TargetStatistics, ...] = Field(
         default_factory=tuple,
         max_length=MOST_TARGETS,

@@ -43,6 +43,6 @@ class Frozen(BaseModel):
 def is_unset(value: object) -> bool:
     """Return whether a field's value is None.
 
-    As a field's `exclude_if`, this keeps the field out of the stored plan, so that older sites can still read the plan.
+    As a field's `exclude_if`, this keeps the field out of the stored plan, so that the last release can read it.
     """
     return value is None

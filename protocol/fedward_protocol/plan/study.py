@@ -14,7 +14,7 @@ class Study(Frozen):
     purpose: str | None = Field(None, max_length=1000, description="What the data are used for, in plain language")
     contact: str | None = Field(None, max_length=200, description="The responsible person, and how to reach them")
     ethics: str | None = Field(None, max_length=200, description="The ethics committee and its reference number")
-    # Sites up to 0.4 reject a plan that has any of these.
+    # Left out unless set, so that stored plans keep their bytes.
     controller: str | None = Field(
         None, max_length=300, exclude_if=is_unset, description="The organisation that is responsible for the processing"
     )

@@ -420,7 +420,7 @@ class Training(Frozen):
             bool,
             Field(
                 description="Whether predictionChecks describes the training scans, by rounded means and one "
-                "variance; if left out, true where all sites support it",
+                "variance; true if left out",
             ),
             AppliesTo(SEGMENTATION, CLASSIFICATION),
         ]

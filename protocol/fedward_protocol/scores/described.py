@@ -6,14 +6,12 @@ The hub can subtract fixed scores from a sum, so they hide nobody.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping, Sequence
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from fedward_protocol.scores.clinical import clinical_measure
-from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.known_metrics import split_name
 
 Drawn = Mapping[str, Sequence[bool | None]]
@@ -21,7 +19,6 @@ Drawn = Mapping[str, Sequence[bool | None]]
 
 _NEARLY_ZERO = 1e-4
 """A score below this share of the largest one counts as 0, because a smoothed Dice is never exactly 0."""
-_ROUNDING = 1e-9
 
 
 def described_cases(metric: str, values: ArrayLike, drawn: Drawn | None = None) -> NDArray[np.bool_]:
@@ -50,20 +47,3 @@ def described_cases(metric: str, values: ArrayLike, drawn: Drawn | None = None) 
         is_described &= scores < largest
     is_described &= scores > _NEARLY_ZERO * min(largest, 1.0)
     return is_described
-
-
-def fewest_described(overlap: Moments) -> int:
-    """Return a lower bound for the patients whose overlap, such as a Dice, is neither 0 nor 1.
-
-    Each score x gets the weight x(1 - x), which is 0 for a fixed score. By Jensen's inequality, the patients are at
-    least the total weight divided by the weight of the weighted mean. The bound is exact if their scores are equal.
-    """
-    weight = overlap.sum - overlap.squares
-    if abs(weight) < _ROUNDING:
-        return 0
-    mean = (overlap.squares - overlap.cubes) / weight
-    if weight > 0 and 0 < mean < 1:
-        bound = weight / (mean * (1 - mean))
-    else:  # The scores have another scale, such as per cent, so only zeros are known to be fixed.
-        bound = overlap.sum**2 / max(overlap.squares, _ROUNDING)
-    return max(1, math.ceil(min(bound, overlap.patients) - _NEARLY_ZERO))

@@ -1575,7 +1575,7 @@ Global___ModelRef: _TypeAlias = ModelRef  # noqa: Y015
 
 @_typing.final
 class ModelSites(_message.Message):
-    """See fedward_protocol.model_sites. Releases before 0.11 do not send it."""
+    """See fedward_protocol.model_sites."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1953,7 +1953,7 @@ class FetchModelRequest(_message.Message):
     digest: _builtins.bytes
     offset: _builtins.int
     header_only: _builtins.bool
-    """the safetensors header suffices; earlier releases send the whole file"""
+    """the safetensors header suffices"""
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
@@ -2742,7 +2742,7 @@ class JobStatus(_message.Message):
     def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteStatus]: ...
     @_builtins.property
     def excused(self) -> Global___Excused:
-        """as the hub last sent it to this process; absent before release 0.10"""
+        """as the hub last sent it to this process"""
 
     @_builtins.property
     def latest(self) -> Global___ModelRef: ...

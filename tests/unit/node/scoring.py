@@ -64,8 +64,8 @@ def trainers_evaluation(site, scores, model=MODEL, *, test=False, thresholds=Non
     return evaluations.summarise(model, result, is_test=test, thresholds=thresholds)
 
 
-async def released(site, evaluation, /, **token):
-    """Return what the hub receives of an evaluation that it has requested; an empty one if that is nothing."""
+async def answered(site, evaluation, /, **token):
+    """Send an evaluation that the hub has requested, and return the trainer's call."""
     job = pb.JobRef(uid=site.plan.job.uid, attempt=token.get("attempt", 1))
     call = await site.connect(site.hello(job=job, training_cases=500), **token)
     await site.hub.receive("hello")
@@ -73,6 +73,12 @@ async def released(site, evaluation, /, **token):
     site.hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=model, test=evaluation.test)))
     await call.read()
     await call.write(pb.SiteMessage(evaluation=evaluation))
+    return call
+
+
+async def released(site, evaluation, /, **token):
+    """Return what the hub receives of an evaluation that it has requested; an empty one if that is nothing."""
+    call = await answered(site, evaluation, **token)
     await call.write(pb.SiteMessage(heartbeat=pb.Heartbeat()))
     message = await site.hub.received.get()
     call.cancel()

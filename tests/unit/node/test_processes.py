@@ -18,6 +18,7 @@ from tests.unit.node.factories import refusal_of
 
 from fedward_cli.local.processes import Ports
 from fedward_node.gateway.audit_log.audit import AuditLog, read_genesis, verify
+from fedward_protocol.datasets.cohort import KEY_FILE
 from fedward_protocol.plan import Model, Script
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
@@ -77,6 +78,7 @@ def trainer(site, start, tmp_path):
         site.plan = site.plan.model_copy(update={"model": Model(script=Script(files={"train.py": PROGRAM}))})
         (tmp_path / "plan.json").write_bytes(site.plan.canonical())
         (tmp_path / "job-token").write_bytes(site.envelope(**fields))
+        (tmp_path / KEY_FILE).write_bytes(b"k" * 32)
         (tmp_path / "ca.pem").write_bytes(site.authority.ca_pem)
         files = {"plan": "plan.json", "job-token": "job-token", "data": "", "state": "trainer", "gateway-ca": "ca.pem"}
         options = [f"--{name}={tmp_path / file}" for name, file in files.items()]

@@ -4,11 +4,11 @@ from typing import get_args
 
 import pytest
 from pydantic import BaseModel
-from tests.unit.operator.site.conftest import VOLUME, bare_policy, resource
+from tests.unit.operator.site.conftest import VOLUME, bare_policy
 from tests.unit.operator.site.policies import offering
 
 from fedward_operator.api.policy import DatasetPrivacy, Privacy
-from fedward_operator.site.terms import describe_rules, enforced_policy
+from fedward_operator.site.terms import describe_rules
 from fedward_protocol.plan import Filter
 
 CLIP = {"name": "normClip", "maxNorm": 1}
@@ -102,11 +102,3 @@ def test_the_description_has_every_inherited_rule():
     assert all(f"{name}: " in text for name in (*STRICT, *LIMITS))
     assert "budget: {epsilon: 3.0, delta: 1e-07}" in text
     assert describe_rules(bare_policy(), "brats") == "approval: manual, minCases: 5"
-
-
-@pytest.mark.parametrize(("status", "max_epsilon"), [({"inheritsRules": True}, 3), ({"running": 0}, None)])
-def test_no_rule_is_claimed_that_an_earlier_operator_does_not_enforce(status, max_epsilon):
-    stored = resource("north", offering({"privacy": STRICT}, privacy={"evaluation": {"subgroups": ["sex"]}}))
-    privacy = enforced_policy(stored | {"status": status}).for_dataset("brats").privacy
-    assert privacy.evaluation.max_epsilon == max_epsilon
-    assert privacy.model_copy(update={"evaluation": RULES.evaluation}) == RULES

@@ -33,7 +33,7 @@ def test_defaults_are_written_so_that_other_versions_read_the_same():
     assert json.loads(text)["requiredFilters"][0]["delta"] == 1e-5
 
 
-def test_exports_and_budgets_are_omitted_when_empty_for_older_versions():
+def test_exports_and_budgets_are_omitted_when_empty():
     assert not {"exports", "patientBudget"} & json.loads(json.loads(sign(job_token(), KEY))["token"]).keys()
 
 

@@ -68,14 +68,14 @@ class Site(SiteClient):
     async def submit_masked(self, value, samples):
         return await self.submit(*await self.masked(value, samples))
 
-    async def submit_filtered(self, train, tensors, *, packs=True, samples=100):
+    async def submit_filtered(self, train, tensors, *, samples=100):
         """Pass an update through the gateway's filters and masks, submit it, and return its bytes."""
         await self.masking.wait(self.token, train.round)
         plain, raw, out = (self.bench.folder / f"{self.name}.{ending}" for ending in ("plain", "raw", "out"))
         write_tensors(plain, tensors)
         source = TensorFile(plain)
         with raw.open("wb") as file:
-            write_update(file, source, source.layout, "fp32", packs=packs)
+            write_update(file, source, source.layout, "fp32", packs=True)
         mask = partial(self.masking.mask, self.token, self.bench.plan, self._own_header(train, samples))
         release = filter_update(raw, source.layout, (), "fp32", out, bytes(32), mask)
         data = out.read_bytes()

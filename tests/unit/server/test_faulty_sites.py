@@ -192,17 +192,14 @@ async def test_a_trainer_that_returns_without_any_case_keeps_its_earlier_count(b
             assert bench.job.state.sites["south"].cases.training == kept
 
 
-@pytest.mark.parametrize(
-    ("software", "traits", "may_withhold"),
-    [("fedward 0.9.0", [], True), ("fedward 0.10.0", [], False), ("fedward 0.10.0", ["MayWithholdScores"], True)],
-)
-async def test_a_site_may_withhold_scores_if_it_says_so_or_is_too_old_to_say(tmp_path, software, traits, may_withhold):
+@pytest.mark.parametrize(("traits", "may_withhold"), [([], False), (["MayWithholdScores"], True)])
+async def test_a_site_may_withhold_scores_if_it_says_so(tmp_path, traits, may_withhold):
     bench = Bench(tmp_path, ManualClock())
     async with bench.running():
         # The second trainer connects only to report a failure.
         for cases in (4, 0):
             async with SiteClient(bench) as north:
-                await north.attend(cases, software=software, traits=traits)
+                await north.attend(cases, traits=traits)
         stored = bench.job.state.sites["north"].cases
     assert stored.training == 4
     assert ("MayWithholdScores" in stored.traits) == may_withhold

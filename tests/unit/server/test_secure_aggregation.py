@@ -25,7 +25,7 @@ SITES = ("central", "east", "north", "south")
 ROUNDS = Rounds(count=2, quorum=3, deadline_s=5, grace_s=1)
 
 
-async def test_a_built_in_task_sends_a_tied_tensor_once_beside_a_site_that_sends_both_names(tmp_path):
+async def test_a_built_in_task_sends_a_tied_tensor_once(tmp_path):
     def tied(value):
         return dict.fromkeys(("alias", "layer"), np.full(10_000, value, "f4"))
 
@@ -33,13 +33,13 @@ async def test_a_built_in_task_sends_a_tied_tensor_once_beside_a_site_that_sends
     rounds = ROUNDS.model_copy(update={"count": 3})
     bench = Bench(tmp_path, ManualClock(), sites=SITES[:3], rounds=rounds, aggregation=FedAvg(secure=True))
     async with bench.running(), AsyncExitStack() as stack:
-        central, east, old = [await stack.enter_async_context(Site(bench, name)) for name in SITES[:3]]
+        central, east, north = [await stack.enter_async_context(Site(bench, name)) for name in SITES[:3]]
         for _ in range(2):
             sent = []
-            for site, value in ((central, 0.5), (east, 0.3), (old, -0.2)):
+            for site, value in ((central, 0.5), (east, 0.3), (north, -0.2)):
                 train = await site.instruction("train")
-                sent.append(await site.submit_filtered(train, tied(value), packs=site is not old))
-            assert sent == pytest.approx([40_000, 40_000, 80_000], rel=0.01)
+                sent.append(await site.submit_filtered(train, tied(value)))
+            assert sent == pytest.approx([40_000] * 3, rel=0.01)
         train = await central.instruction("train")
         (tmp_path / "next").write_bytes(await central.fetch(train.model))
     for values in read_tensors(tmp_path / "next").values():

@@ -859,7 +859,7 @@ spec:
                   coarseProfile:
                     type: boolean
                     description: 'Whether predictionChecks describes the training scans, by rounded means and one variance;
-                      if left out, true where all sites support it. Task: segmentation and classification'
+                      true if left out. Task: segmentation and classification'
                   penalties:
                     type: array
                     description: 'L2 penalties of a classifier''s linear head, strongest first; each gets an equal share of

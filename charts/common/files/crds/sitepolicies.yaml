@@ -1577,7 +1577,7 @@ spec:
                           pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               inheritsRules:
                 type: boolean
-                description: True if datasets inherit single rules; before 0.9, their sections replaced the policy's
+                description: 'Always true: datasets inherit single rules'
               conditions:
                 type: array
                 description: Conditions

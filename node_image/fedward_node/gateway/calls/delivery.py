@@ -83,7 +83,7 @@ class Deliveries:
         receiving = self._running[key]
         await asyncio.wait({receiving}, timeout=_HEARTBEAT_S)
         while not receiving.done():
-            # The gateway's own, because an aggregator of an earlier release ends in the middle of the transfer.
+            # The gateway's own, because the hub's heartbeats are not relayed during the transfer.
             await context.write(pb.HubMessage(heartbeat=pb.Heartbeat()))
             await asyncio.wait({receiving}, timeout=_HEARTBEAT_S)
         forwarded = pb.HubMessage(finish=finish)

@@ -74,7 +74,7 @@ def verify_token(
     Raises:
         RefusedError: JOB_TOKEN_MISSING, or why the token is not valid here.
     """
-    envelopes = [value for key, value in metadata if key in (job_token.METADATA_KEY, job_token.WORK_ORDER_KEY)]
+    envelopes = [value for key, value in metadata if key == job_token.METADATA_KEY]
     if len(envelopes) != 1 or not isinstance(envelopes[0], bytes):
         raise RefusedError(Reason.JOB_TOKEN_MISSING, f"{len(envelopes)} job tokens in the call's metadata")
     token = job_token.verify(envelopes[0], key, now, identity.name)

@@ -32,7 +32,7 @@ from fedward_node.gateway.storage.model_store import ModelStore
 from fedward_node.gateway.updates.masking import Masking
 from fedward_node.gateway.updates.receiving import SubmitContext
 from fedward_protocol import logs, rpc
-from fedward_protocol.job_token import WORK_ORDER_KEY, JobToken
+from fedward_protocol.job_token import JobToken
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.plan import JobIdentity
@@ -303,9 +303,7 @@ class Gateway:
         self._report(job, refused)
         if refused.reason is Reason.HUB_UNREACHABLE:
             self._metrics.call_failed(call)
-        # A trainer of the first release sends its token under another key, and expects that release's reason codes.
-        is_first_release = any(key == WORK_ORDER_KEY for key, _ in context.invocation_metadata() or ())
-        await rpc.abort(context, refused, code=refused.reason.first_code if is_first_release else None)
+        await rpc.abort(context, refused)
 
     def _report(self, job: JobIdentity | None, refused: RefusedError) -> None:
         """Count and log a refusal. Trainers retry during an outage, so repetitions are logged less and less often."""

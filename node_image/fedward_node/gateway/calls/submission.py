@@ -44,10 +44,9 @@ from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.plan import Encoding, Exclude, Filter, Plan
+from fedward_protocol.plan import Encoding, Filter, Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.composition import round_cost
-from fedward_protocol.profiles import SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import (
     BlockSource,
@@ -76,8 +75,6 @@ class _Submission:
         loss: the (ε, δ) for one patient that the trainer reports.
         context: the trainer's call, from which the update's chunks are read.
         channel: the channel to the aggregator.
-        withheld: the filters with which the gateway keeps back tensors that must not leave, such as a scan profile.
-            They run before the filters of job and policy.
     """
 
     token: JobToken
@@ -86,11 +83,10 @@ class _Submission:
     loss: tuple[float, float]
     context: SubmitContext
     channel: grpc.aio.Channel
-    withheld: tuple[Filter, ...]
 
     @property
     def filters(self) -> tuple[Filter, ...]:
-        return (*self.withheld, *Allowance.of_token(self.token, self.plan).filters)
+        return Allowance.of_token(self.token, self.plan).filters
 
     @property
     def encoding(self) -> Encoding:
@@ -150,11 +146,10 @@ class Submissions:
         """
         received = await _read_header(context, token)
         header, loss = await self._rebuild_header(received, token, plan)
-        withheld = await self._withholding_filters(header, plan, channel)
-        submission = _Submission(token, plan, header, loss, context, channel, withheld)
+        submission = _Submission(token, plan, header, loss, context, channel)
         if plan.aggregation.is_secure:
             return await self._submit_masked(submission)
-        if submission.filters:
+        if submission.filters or await self._has_room_for_covariance(submission):
             return await self._submit_filtered(submission)
         return await self._submit_unchanged(submission)
 
@@ -190,20 +185,12 @@ class Submissions:
         self._cohorts.revisions.mark(header.report, token.job.uid, has_noise=allowance.noise is not None)
         return header, loss
 
-    async def _withholding_filters(
-        self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel
-    ) -> tuple[Filter, ...]:
-        """Return a filter that zeroes the tensor `scan_profile` if it is large enough to hold a covariance; or none.
-
-        That tensor describes the site's training scans. Trainers of version 0.5 put a covariance into it, which must
-        not leave the site.
-        """
-        if not plan.training.prediction_checks:
-            return ()
-        layout = await self._layout(header, plan, channel)
-        if not layout.has_room_for_covariance:
-            return ()
-        return (Exclude(name="exclude", tensors=(SCAN_PROFILE,)),)
+    async def _has_room_for_covariance(self, submission: _Submission) -> bool:
+        """Return whether the update must be read before any of it leaves, because it could hold a covariance."""
+        if not submission.plan.training.prediction_checks:
+            return False
+        layout = await self._layout(submission.header, submission.plan, submission.channel)
+        return layout.has_room_for_covariance
 
     def _apply_quota(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> None:
         """Refuse an update if the site has already sent as many as the plan allows.

@@ -14,7 +14,7 @@ from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.scores.clinical import ClinicalRelease, Form, clinical_among, round_coarsely
 from fedward_node.gateway.scores.confusion_matrix import with_released_mistakes, without_mistakes
 from fedward_node.gateway.scores.few_labels import has_few_labels, keep_false_positives
-from fedward_node.gateway.scores.group_sizes import described_by_metric
+from fedward_node.gateway.scores.group_sizes import check_group_sizes, described_by_metric
 from fedward_node.gateway.scores.label_check import evidence_facts, released_evidence
 from fedward_node.gateway.scores.unsuitable_scans import released_counts
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -61,6 +61,7 @@ def release(
     min_cases = max(token.min_cases, min_count)
     given = Summaries.read(received.summaries)
     given.check(received.metrics)
+    check_group_sizes(received.summaries, min_cases)
     is_test = isinstance(leaving, pb.Evaluation) and leaving.test
     label_check = released_evidence(given.label_check, allowance, plan)
     if is_small_group(patients, token.min_cases):

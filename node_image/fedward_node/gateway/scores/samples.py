@@ -29,8 +29,8 @@ def sample_weight(received: Report, leaving: Report, metric: str, all_cases: int
     """Estimate from a sample how many of all validation cases have a score, which is a site's weight without a sample.
 
     A healthy patient has no Dice, unless there is a false positive. The sample's count is rounded to a multiple of
-    `min_cases`, so that subtracting it from that of all patients counts no small group. A trainer before 0.9 does not
-    report its cases without a score, and gets the weight of all cases.
+    `min_cases`, so that subtracting it from that of all patients counts no small group. A program that reports only
+    means gets the weight of all cases.
     """
     size = received.summaries.group_sizes.get(metric)
     mean = leaving.metrics.get(metric)

@@ -10,7 +10,6 @@ from google.protobuf.message import DecodeError
 from numpy.typing import NDArray
 
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.described import described_cases
 from fedward_protocol.scores.estimates.predictions import Floats
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -106,10 +105,14 @@ class Cases:
         return np.asarray(np.isfinite(self.column(self.message.metrics, metric)))
 
     def described(self, metric: str) -> Mask:
-        """Return for each case whether a metric describes it. For a trainer before 0.9, the scores decide."""
-        if metric in self.message.described:
-            return np.asarray(self.column(self.message.described, metric) == 1)
-        return described_cases(metric, self.column(self.message.metrics, metric))
+        """Return for each case whether a metric describes it.
+
+        Raises:
+            RefusedError: BAD_METRICS; the trainer has sent the metric's scores, but not whom they describe.
+        """
+        if metric in self.message.metrics and metric not in self.message.described:
+            raise RefusedError(Reason.BAD_METRICS, "scores of single cases without the cases that they describe")
+        return np.asarray(self.column(self.message.described, metric) == 1)
 
     def subgroups(self, allowed: Mapping[str, Sequence[str]]) -> Iterator[Subgroup]:
         """Yield a subgroup for each column and value in `allowed`, even if it has no members.

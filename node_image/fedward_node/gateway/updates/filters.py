@@ -38,6 +38,7 @@ from fedward_protocol.files import refusing_when_full
 from fedward_protocol.normalisation import added_local_tensors
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Model, NormClip, Percentile, SparseVector
 from fedward_protocol.privacy.loss import DEFAULT_DELTA, Loss
+from fedward_protocol.profiles import COVARIANCE_PROFILE_LENGTH, SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import BlockSource, Layout, Values
 
@@ -333,19 +334,18 @@ def filter_update(
         # Parameters beyond arithmetic raise, instead of becoming infinities that a later clip would hide.
         with np.errstate(over="raise", invalid="raise", divide="raise"), refusing_when_full():
             source = open_update(raw, model, encoding)
+            _refuse_covariance(source, model)
             if filters:
                 source = update = Update(source, model, out.parent, frozen_tensors(model, settings))
                 guarantees = _apply_filters(filters, update, key)
             unshared = unshared_tensors(model, settings)
-            # The tensors that FedBN adds are still masked, because gateways of earlier releases mask them too.
+            # The tensors that FedBN adds are still masked, because gateways of the last release mask them too.
             source = Without(source, unshared | added_local_tensors(model, settings))
-            # A trainer packs if the aggregator can read that. Those of the first release never do.
+            # Only fp16 and fp32 can also be written as a safetensors file.
             packs = is_packed(raw) or encoding in migrations.ENCODINGS
             masked = mask(source, model) if mask else None
             if masked is not None:
-                # An aggregator of an earlier release unmasks all tensors, so none may be left out for it.
-                omitted = (unshared | masked.aliases) if packs else ()
-                source = Without(masked, omitted)
+                source = Without(masked, unshared | masked.aliases)
             with out.open("wb") as file:
                 written = write_update(file, source, model, encoding, packs=packs)
             if masked is None:
@@ -377,6 +377,12 @@ def filter_update(
             raise  # as the aggregator would, if it could see the update
         detail = str(error) if isinstance(error, RefusedError) else f"{type(error).__name__}: {error}"
         raise RefusedError(Reason.FILTER_FAILED, detail) from error
+
+
+def _refuse_covariance(update: BlockSource, model: Layout) -> None:
+    """Refuse an update that fills a scan profile with room for a covariance, which would show who has trained."""
+    if model.has_room_for_covariance and update.read(SCAN_PROFILE, 0, COVARIANCE_PROFILE_LENGTH).any():
+        raise RefusedError(Reason.FILTER_FAILED, f"the update changes {SCAN_PROFILE}, which could hold a covariance")
 
 
 def _apply_filters(filters: Sequence[Filter], update: Update, key: bytes) -> list[Guarantee]:

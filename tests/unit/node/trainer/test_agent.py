@@ -18,6 +18,7 @@ from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.program import Cases, Progress, Result
 from fedward_node.trainer.session import SILENCE_S, GatewayClient
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.datasets.cohort import KEY_FILE
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, Enrolment
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.job_token import PatientBudget
@@ -86,6 +87,7 @@ async def start(tmp_path, program):
     def start(site, program=program, absence_s=900, data=None, **fields):
         path, ca = tmp_path / "job-token", site.folder / "tls/ca.crt"
         path.write_bytes(site.envelope(**fields))
+        path.with_name(KEY_FILE).write_bytes(b"k" * 32)
         assignment = Assignment(
             site.plan, path, tmp_path / "trainer", f"127.0.0.1:{site.port}", ca, data, absence_s=absence_s
         )
@@ -331,8 +333,9 @@ async def test_stored_scores_are_not_sent_again_after_an_opt_out(site, hub, star
     (counting.data / "opt-out.txt").write_text(f"{part}1")
     await hub.stop()
     await hub.start()
-    # Without the site's key, the gateway has no cohort, and so does not withhold the second score.
-    assert (await hub.receive("evaluation")).metrics["dice"].count == 3
+    # The gateway withholds the second score, which the hub could subtract from the first.
+    assert "dice" not in (await hub.receive("evaluation")).metrics
+    assert (counting.evaluated, counting.parts.count(part)) == (2, 3)
 
 
 async def test_an_agent_reconnects_to_a_restarted_gateway(site, hub, start, evaluate):

@@ -412,6 +412,7 @@ async def test_a_count_above_the_cohorts_does_not_pass_for_more_patients(
         report.metrics[name].CopyFrom(pb.MeanMetric(sum=own / 2, count=own))
         if names_patients:  # each slice as a patient of its own
             report.summaries.moments[name].CopyFrom(pb.Moments(**asdict(Moments(own, own, own / 2, own / 4, own / 8))))
+            report.summaries.group_sizes[name].patients = own
 
     await site.submit(update, min_cases=min_cases)
 

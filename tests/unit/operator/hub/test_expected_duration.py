@@ -62,7 +62,8 @@ def test_the_measured_pace_replaces_the_estimate(round_seconds, problem):
     job = job.after(10, **RUNNING)
     assert (job.status["duration"], job.status["problem"]) == (estimate, "GpuNeeded")
     measured = progress()
-    measured.round_seconds = round_seconds
+    measured.round_seconds = measured.closed_rounds_seconds = round_seconds
+    measured.rounds_left_seconds = 4 * round_seconds
     measured.slowest_site = "east"
 
     status = job.after(10, **RUNNING | {"progress": measured}).status

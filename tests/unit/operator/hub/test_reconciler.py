@@ -80,7 +80,7 @@ AUTOMATIC = {"model": {"auto": {}}, "rounds": {}}
 @pytest.mark.parametrize(
     ("published", "remedy"),
     [
-        (None, "east: upgrade the site"),
+        (None, 'east: set share: statistics for the dataset "brats"'),
         ({}, 'east: set share: statistics for the dataset "brats"'),
         ({"brats": {}}, "east: the dataset inspection has not produced statistics yet"),
         ({"brats": {"minCases": 5}}, "east: either the dataset has fewer usable patients than its minCases of 5"),

@@ -86,7 +86,7 @@ def test_a_warning_about_many_cases_of_one_patient_is_not_shared(tmp_path, monke
     assert "LabelMapEmpty" not in shared_of(sharing().datasets[0], result, 3).warnings
 
 
-def test_an_earlier_operator_can_read_the_report(tmp_path):
+def test_a_report_without_statistics_has_only_the_counts(tmp_path):
     write_report(brats(tmp_path / "data", 2), "auto", tmp_path / "message")
     assert (tmp_path / "message").read_text() == '{"cases":2,"labelled":2,"complete":2,"problems":{}}'
 
@@ -134,7 +134,7 @@ def test_further_containers_do_not_reserve_the_resources_of_the_inspection_again
 
 def test_a_pod_between_its_containers_has_started_but_has_no_report_yet():
     ended = {"state": {"terminated": {"exitCode": 0, "message": COUNTS.write()}}}
-    status = {"phase": "Pending", "initContainerStatuses": [ended, {"state": {"running": {}}}]}
+    status = {"phase": "Running", "containerStatuses": [ended, {"state": {"running": {}}}]}
     pod = view_inspection_pod({"metadata": {"name": "p"}, "status": status})
     assert (pod.phase, pod.report) == ("Running", "")
 

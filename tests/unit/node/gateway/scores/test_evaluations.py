@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from bench.scoring import histograms
 from tests.unit.node.factories import SITE, refusal_of
-from tests.unit.node.gateway.scores.evaluation_calls import answer, leaving
+from tests.unit.node.gateway.scores.evaluation_calls import answer, as_sent, leaving
 
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.job_token import EvaluationLimits
@@ -78,7 +78,7 @@ async def test_the_size_of_a_withheld_class_does_not_leave_as_an_accuracy(connec
     for name, each in values.items():
         report.metrics[name].CopyFrom(pb.MeanMetric(sum=each.sum(), count=30))
     moments = {name: summarise(each) for name, each in values.items()}
-    report.summaries.CopyFrom(Summaries(moments, histograms(np.full(30, 0.1), labels)).message())
+    report.summaries.CopyFrom(as_sent(Summaries(moments, histograms(np.full(30, 0.1), labels))))
     await connected_site.submit(update, min_cases=10)
     left = hub.headers[0].report
     assert set(left.metrics) == set(left.summaries.moments) == names
@@ -177,7 +177,7 @@ async def test_a_count_does_not_reveal_the_few_patients_who_lack_a_label(
     report.metrics["dice"].CopyFrom(pb.MeanMetric(sum=10, count=20))
     report.metrics["dice_tumour"].CopyFrom(pb.MeanMetric(sum=0.75 * present, count=present))
     moments = {"dice": summarise([0.5] * 20), "dice_tumour": summarise([0.75] * present)}
-    report.summaries.CopyFrom(Summaries(moments).message())
+    report.summaries.CopyFrom(as_sent(Summaries(moments)))
     await connected_site.submit(update, min_cases=5)
     left = hub.headers[0].report
     assert left.metrics["dice_tumour"] == pb.MeanMetric(sum=0.75 * count, count=count)

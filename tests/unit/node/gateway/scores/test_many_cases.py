@@ -25,7 +25,6 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
 SEXES = {"sex": ("f", "m")}
-OLDER_GATEWAY = pb.Welcome()
 
 
 def large_evaluation(site, *, test):
@@ -68,24 +67,10 @@ async def test_a_large_validation_leaves_with_noise_beside_its_update(site, hub,
     update = make_update(uid=site.plan.job.uid)
     update.header.round = 2
     update.header.report.summaries.CopyFrom(large_evaluation(site, test=False).summaries)
-    async with connected(site) as (client, session):
-        chunks = detach_cases(update.header.report, session.welcome)
+    async with connected(site) as (client, _):
+        chunks = detach_cases(update.header.report)
         await client.submit(client.read_token(), update.header, update.path, chunks)
     assert noisy_of(hub.headers[-1].report).scores()["dice"][0] == pytest.approx(0.625, abs=0.05)
-
-
-async def test_an_older_gateway_gets_exact_scores_without_subgroups(site):
-    divided_job(site, SEXES)
-    test = large_evaluation(site, test=True)
-    assert detach_cases(test, OLDER_GATEWAY) == []
-    assert (test.summaries.HasField("cases"), test.summaries.moments["dice"].cases) == (False, 400)
-
-
-async def test_an_older_gateway_cannot_add_noise_to_so_many_cases(site):
-    new_job(site, 8, classifies=False)
-    with pytest.raises(RefusedError) as caught:
-        detach_cases(large_evaluation(site, test=True), OLDER_GATEWAY)
-    assert caught.value.reason is Reason.TRAINING_FAILED
 
 
 async def test_chunks_that_are_no_scores_are_refused(site):

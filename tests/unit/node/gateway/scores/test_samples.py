@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 from bench.scoring import histograms
+from tests.unit.node.gateway.scores.evaluation_calls import as_sent
 from tests.unit.node.scoring import segmented, trainers_evaluation
 
 from fedward_protocol.datasets.cohort import Changes, Cohort, Member
@@ -35,7 +36,7 @@ def scores(patients, ill=0):
     classes = histograms(np.linspace(0.1, 0.9, patients), (np.arange(patients) < ill).astype(int)) if ill else {}
     summaries = Summaries(dict.fromkeys(ALL, summarise([0.5] * patients)), classes)
     means = dict.fromkeys(ALL, pb.MeanMetric(sum=patients / 2, count=patients))
-    return {"metrics": means, "summaries": summaries.message()}
+    return {"metrics": means, "summaries": as_sent(summaries)}
 
 
 async def leaving(site, given, *, sample, model=b"a", claimed=None):
