@@ -288,7 +288,6 @@ KINDS = (
             ("Reason", _condition("Connected", "reason")),
             ("GPUs", ".status.gpus"),
             ("Version", ".status.version"),
-            ("Compatible", _condition("Compatible")),
         ),
         wide=(
             ("Hospital", ".spec.displayName"),

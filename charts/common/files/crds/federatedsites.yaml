@@ -34,9 +34,6 @@ spec:
     - name: Version
       type: string
       jsonPath: .status.version
-    - name: Compatible
-      type: string
-      jsonPath: .status.conditions[?(@.type=="Compatible")].status
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
