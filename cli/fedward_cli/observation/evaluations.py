@@ -188,6 +188,8 @@ def _causes_of_empty_test(plan: Plan) -> str:
         causes += ", or the patientBudget is spent"
     if not plan.model.is_built_in:
         causes += ", or the program does not call task.submit_test() with a finite score"
+        if plan.training.differential_privacy:
+            causes += ", or the site has a patientBudget, under which a program's scores stay there"
     return causes
 
 

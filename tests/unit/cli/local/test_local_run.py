@@ -16,7 +16,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.local.attempts import begin
-from fedward_cli.local.credentials import issue_certificates, write_job_tokens
+from fedward_cli.local.credentials import issue_certificates, with_starting_terms, write_job_tokens
 from fedward_cli.local.processes import Ports
 from fedward_cli.observation.observe import History, observe
 from fedward_cli.observation.outcome import Ending, result_of
@@ -88,6 +88,20 @@ def test_job_tokens_carry_the_policy_and_only_the_owner_can_read_keys(folder, do
     keys = [*folder.run.rglob("tls.key"), *folder.run.glob("orders/*")]
     assert {stat.S_IMODE(each.stat().st_mode) for each in keys} == {0o600}
     assert (len(keys), stat.S_IMODE(folder.run.stat().st_mode)) == (6, 0o700)
+
+
+def test_a_begun_run_keeps_its_min_cases_unless_the_policy_states_another(folder, documents, good, write):
+    attempt = begin(folder, documents)
+    issue_certificates(folder, attempt.plan, NOW)
+    write_job_tokens(folder, documents, attempt, "127.0.0.1:4711", NOW)
+    text = good.replace("  privacy: {exactResults: true, minCases: 0}\n", "").replace("minCases: 0", "minCases: 5")
+    job = load_job(write(text))
+    assert job.min_cases == {"north": 5, "south": 5}
+
+    resumed = with_starting_terms(job, folder)
+
+    assert resumed.min_cases == {"north": 0, "south": 5}
+    assert resumed.objections(attempt.plan, "north", is_new=False) == []
 
 
 def test_a_job_that_only_scores_hides_the_training_cases_of_a_site_that_requires_secure_aggregation(folder, documents):
