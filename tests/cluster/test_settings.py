@@ -113,4 +113,4 @@ def test_the_gateway_gets_another_volume_only_if_the_values_name_it(admin, volum
 
     assert f"{field}: the gateway's records are on the claim restored-{volume}" in refusal
     assert f"restored-{volume}" in admin.sees("deployment/fedward-gateway")
-    assert "claimName: larger" in admin.type(f"{apply} --set {field}=larger --dry-run=server")
+    assert 'claimName: "larger"' in admin.type(f"{apply} --set {field}=larger --dry-run=server")
