@@ -549,7 +549,7 @@ def test_the_manuals_commands_upgrade_the_previous_release_and_keep_its_values(t
     del data["policy"]["privacy"]
     (tmp_path / "old.yaml").write_text(yaml.safe_dump(data))
     (tmp_path / "data.yaml").symlink_to(DATA)
-    site += " --values data.yaml"  # with the choice of a protection
+    (tmp_path / "hub.yaml").symlink_to(VALUES / "hub/defaults.yaml")
     old_data = ("--values", tmp_path / "old.yaml")
     own = {"hub": ("fedward",), "site": ("fedward-site", *old_data, "--set", "crds.enabled=false")}
     with control_plane(tmp_path / "plane", "previous") as plane:
