@@ -168,7 +168,7 @@ def test_a_comparison_is_trained_again_for_other_data_but_not_after_a_move(tmp_p
     printed = fedward(*command)
 
     assert "nothing left to run" in printed
-    assert "ResultOutdated" not in printed
+    assert "earlier data" not in printed
     assert Path("runs/comparison/scores.csv").read_text() == scores
 
     Site(seed=1, margin=1.5).write(Path("all"))

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from tests.process.toy_federation import documents
 
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.run import run_local
 from fedward_cli.records import read_result
@@ -55,12 +56,12 @@ def test_a_missing_test_is_made_up_without_the_other_sites_and_with_the_same_mod
     whole = run_local(job, out)
     assert external_dice(whole) == {0.625}
     assert (whole.model, whole.started_at, whole.sites[1]) == (cut_off.model, cut_off.started_at, cut_off.sites[1])
-    assert not {"NotEvaluated", "ResultOutdated"} & {each.reason for each in whole.problems}
+    assert "NotEvaluated" not in {each.reason for each in whole.problems}
     assert (out / "logs/trainer-north.log").read_bytes() == log_of_north
     assert run_local(job, out) == whole
 
 
-def test_an_undelivered_test_is_outdated_if_the_data_have_changed_since(tmp_path):
+def test_an_undelivered_test_is_sent_only_for_the_data_that_it_has_scored(tmp_path):
     job = documents(tmp_path, SETTINGS, PROGRAM)
     out, copy = tmp_path / "out", tmp_path / "copy"
     (tmp_path / "east/hang").touch()
@@ -70,9 +71,9 @@ def test_an_undelivered_test_is_outdated_if_the_data_have_changed_since(tmp_path
     shutil.copytree(out, copy)
     run_local(job, copy)
     shutil.copytree(Folder(copy).trainer("east"), Folder(out).trainer("east"), dirs_exist_ok=True)
-    (tmp_path / "east/hang").write_text("a new test would hang")
+    (tmp_path / "east/hang").write_text("changed")
+    with pytest.raises(InputError, match="east: 1 file"):
+        run_local(job, out)
 
-    resent = run_local(job, out)
-
-    assert external_dice(resent) == {0.625}
-    assert [each.site for each in resent.problems if each.reason == "ResultOutdated"] == ["east"]
+    (tmp_path / "east/hang").write_text("")  # as when the run began; a new test would hang
+    assert external_dice(run_local(job, out)) == {0.625}

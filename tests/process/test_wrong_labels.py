@@ -74,10 +74,9 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     page = (out / "run/trainers/north/labels.html").read_text()
     assert re.findall(r"<h3>(\w+)", page) == [row["case"] for row in rows[:24]]
     assert max(Image.open(io.BytesIO(base64.b64decode(re.search('base64,([^"]+)', page)[1]))).size) == 512
-    assert "ResultOutdated" not in fedward("run", tmp_path / "job.yaml", "--out", out)
+    assert_same_findings(fedward("run", tmp_path / "job.yaml", "--out", out), out)
     shutil.copy2(sites["north"] / "labelsTr/case104.png", sites["north"] / "labelsTr/case100.png")
-    first, *_ = assert_same_findings(fedward("run", tmp_path / "job.yaml", "--out", out), out)
-    assert (first.code, first.sites, first.message[:6]) == ("ResultOutdated", ("north",), "1 file")
+    assert "north: 1 file" in fedward("run", tmp_path / "job.yaml", "--out", out, code=2)
     check_retention(Folder(out), next(row["case"] for row in rows if row["split"] == "validation"))
 
 

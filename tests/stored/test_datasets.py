@@ -76,7 +76,7 @@ def test_copied_sites_stay_usable_until_their_source_gets_another_opt_out(releas
 
     (source / "opt-out.txt").write_text("divided4\ndivided0")
 
-    assert [each.reason for each in changed_sources(sites, tmp_path / "out")] == ["ResultOutdated"]
+    assert [each.reason for each in changed_sources(sites, tmp_path / "out")] == ["SourceChanged"]
     with pytest.raises(InputError, match="opt-outs"):
         check_copies(sites)
 

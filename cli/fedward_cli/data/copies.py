@@ -11,7 +11,6 @@ from pathlib import Path
 from fedward_cli.data.changes import DataFiles
 from fedward_cli.errors import InputError
 from fedward_cli.records import Problem, Record, parse, write_record
-from fedward_cli.records.findings import RESULT_OUTDATED
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
 from fedward_protocol.datasets.consent_columns import dissent_in
@@ -147,7 +146,7 @@ def changed_sources(folders: Iterable[Path], out: Path) -> list[Problem]:
             effect = "hold" if origin.digest else "may hold"
             detail = f"{change} in the dataset since it was divided into sites, so these {effect} earlier data"
             remedy = "Divide it again into a new folder, and give a new --out."
-            problems.append(Problem(reason=RESULT_OUTDATED, detail=detail, remedy=remedy))
+            problems.append(Problem(reason="SourceChanged", detail=detail, remedy=remedy))
     return problems
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import filecmp
+import shlex
 import uuid
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,8 +13,9 @@ from fedward_cli.folders.run import Attempt, Folder, plan_fields
 from fedward_cli.folders.trained_model import after_move
 from fedward_cli.jobs.begun import BegunRun, write_given
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.local.outdated import has_data_of
-from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, parse, write_record
+from fedward_cli.local.outdated import files_have_changed, has_data_of, outdated_sites
+from fedward_cli.local.rereading import other_reading
+from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, Result, parse, write_record
 from fedward_protocol.files import write_file
 from fedward_protocol.plan.effects import SplitEffect, effect_of
 
@@ -80,6 +82,24 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
     attempt = Attempt(plan, (last.attempt if last else 0) + again)
     write_file(folder.attempt, _AttemptRecord(attempt=attempt.number, data=data, out=str(folder.out)).model_dump_json())
     return attempt
+
+
+def check_up_to_date(result: Result, folder: Folder, data: Mapping[str, Path]) -> None:
+    """Refuse to present a completed run's `result` as that of data which have changed, or now read differently.
+
+    Raises:
+        OtherRunError: with each such site.
+    """
+    changes = outdated_sites(result, folder, data)
+    for site, root in data.items():
+        if not files_have_changed(folder, site, root) and (other := other_reading(folder, site, root)):
+            changes.setdefault(site, other)
+    if changes:
+        raise OtherRunError(
+            f"{folder.out}: contains a run on data that have changed since; choose another --out, or see its result "
+            f"with `fedward report {shlex.quote(str(folder.out))}`:",
+            *(f"  {site}: {change}" for site, change in changes.items()),
+        )
 
 
 def has_same_data(folder: Folder, job: JobFile) -> bool:

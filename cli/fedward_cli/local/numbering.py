@@ -22,7 +22,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.continuation import longer_plan, remove
 from fedward_cli.local.missing_tests import lacks_tests
-from fedward_cli.local.outdated import changed_sites, changes_since, files_have_changed
+from fedward_cli.local.outdated import changed_sites, files_have_changed, outdated_sites
 from fedward_cli.local.rereading import other_reading
 from fedward_cli.records import RESULT, read_result
 from fedward_protocol.reasons import RefusedError
@@ -186,15 +186,7 @@ def _is_outdated(path: Path, job: JobFile) -> bool:
         result = read_result(path)
     except (OSError, InputError):
         return False
-    if result.state != "Completed":
-        return False
-    folder = Folder(path)
-    data = job.data_folders()
-    if lacks_tests(result):  # a site may have been repaired, so that the same command makes up its test
-        tested = {score.site for score in result.scores if score.split != "validation"}
-        owing = set(folder.read_plan().test_sites) - tested
-        data = {site: root for site, root in data.items() if site not in owing}
-    return any(changes_since(result, folder, site, root) for site, root in data.items())
+    return result.state == "Completed" and bool(outdated_sites(result, Folder(path), job.data_folders()))
 
 
 def _adds_rounds(path: Path, job: JobFile) -> bool:

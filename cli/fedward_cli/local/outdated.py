@@ -1,4 +1,4 @@
-"""Find out whether the sites' data have changed since a local run, or their source since they were copied."""
+"""Find out whether the sites' data have changed since a local run."""
 
 from __future__ import annotations
 
@@ -7,14 +7,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fedward_cli.data.changes import DataFiles
-from fedward_cli.data.copies import changed_sources
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_data import digest_path, record_start, stored_digest
+from fedward_cli.local.missing_tests import has_stored_test, lacks_tests
 from fedward_cli.local.rereading import other_reading, record_release
-from fedward_cli.records import Problem, Result, read_result
-from fedward_cli.records.findings import RESULT_OUTDATED
-from fedward_cli.report.findings import write_result
+from fedward_cli.records import Result, read_result
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 
@@ -70,24 +68,16 @@ def _record_end(folder: Folder, site: str, root: Path) -> None:
         write_file(digest_path(folder, site), DataFiles(root, folder.out).digest())
 
 
-def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
-    """Return a completed run's result with a warning for each site whose data have changed or now read differently.
-
-    The changed source of copied sites gets one too. `result.json` is written again if its warnings change.
-    """
-    problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
-    for site, root in data.items():
-        if newer := changes_since(result, folder, site, root):
-            effect = "are" if stored_digest(folder, site) else "may be"
-            detail = f"{newer} since this run, so its model, scores and findings {effect} those of earlier data"
-        elif other := other_reading(folder, site, root):
-            detail = f"{other}, so the run's model, scores and findings may rest on misread files"
-        else:
-            continue
-        problems.append(
-            Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Run again with a new --out folder.")
-        )
-    return _with_problems(result, folder, [*problems, *changed_sources(data.values(), folder.out)])
+def outdated_sites(result: Result, folder: Folder, data: Mapping[str, Path]) -> dict[str, str]:
+    """Describe the changes at each site whose data are no longer those behind a completed run's result."""
+    if lacks_tests(result):  # a site may have been repaired, so that the same command makes up its test
+        plan = folder.read_plan()
+        tested = {score.site for score in result.scores if score.split != "validation"}
+        owing = {site for site in plan.test_sites if site not in tested}
+        owing -= {site for site in owing if has_stored_test(result, folder, plan, site)}
+        data = {site: root for site, root in data.items() if site not in owing}
+    changes = {site: changes_since(result, folder, site, root) for site, root in data.items()}
+    return {site: change for site, change in changes.items() if change}
 
 
 def changes_since(result: Result, folder: Folder, site: str, root: Path) -> str:
@@ -96,17 +86,6 @@ def changes_since(result: Result, folder: Folder, site: str, root: Path) -> str:
     # Making up a test moves the run's end, which must not hide the changes since the digest was stored.
     since = min(_read_at(result), path.stat().st_mtime) if path.exists() else _read_at(result)
     return DataFiles(root, folder.out).changes(since, stored_digest(folder, site))
-
-
-def mark_outdated_copies(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
-    """Return the result of a run that has just completed, with a warning if its sites are copies of earlier data."""
-    return _with_problems(result, folder, [*result.problems, *changed_sources(data.values(), folder.out)])
-
-
-def _with_problems(result: Result, folder: Folder, problems: list[Problem]) -> Result:
-    if tuple(problems) == result.problems:
-        return result
-    return write_result(folder.out, result.model_copy(update={"problems": tuple(problems)}))
 
 
 def _read_at(result: Result) -> float:

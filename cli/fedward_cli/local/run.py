@@ -30,7 +30,7 @@ from fedward_cli.jobs.site_data import (
 )
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.local.ancestry import with_forgotten_sites
-from fedward_cli.local.attempts import begin
+from fedward_cli.local.attempts import begin, check_up_to_date
 from fedward_cli.local.continuation import continue_run, resume_with_changed_data
 from fedward_cli.local.credentials import with_starting_terms
 from fedward_cli.local.data_review import review_findings
@@ -114,6 +114,8 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
             if before is None:
                 resume_with_changed_data(folder, attempt.plan, changed, view.say)
                 after.enter_context(reading_data(folder, attempt.plan, job.data_folders()))
+            else:
+                check_up_to_date(before, folder, job.data_folders())
             is_reviewed = not has_work and (folder.out / WARNINGS).exists()
             cautions: list[str] = []
             if attempt.plan.model.is_built_in and not is_reviewed:

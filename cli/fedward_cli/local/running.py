@@ -8,7 +8,7 @@ import re
 import signal
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -34,7 +34,7 @@ from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.held_out_sets import with_held_out_sets
 from fedward_cli.local.insight import has_synthetic_data, with_insight
 from fedward_cli.local.missing_tests import has_stored_test, lacks_tests, lasting_failures, reopen_tests
-from fedward_cli.local.outdated import mark_if_outdated, mark_outdated_copies, reading_data
+from fedward_cli.local.outdated import reading_data
 from fedward_cli.local.overlap import Overlap, overlap_with_ancestors
 from fedward_cli.local.overlap_warnings import record_near_copies, with_overlap
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor
@@ -146,21 +146,17 @@ class Run:
 
     async def _work(self, before: Result | None, *, report: bool) -> Result:
         async with AsyncExitStack() as afterwards:
+            sources = await asyncio.to_thread(changed_sources, self.job.data_folders().values(), self.folder.out)
+            for problem in sources:
+                self.view.say(f"warning: {problem.detail}. {problem.remedy}")
             if before:
                 self.view.say(f"{self.attempt.plan.job.name} is already complete")
                 result = await self._make_up_tests(before, afterwards) if lacks_tests(before) else before
-                if result.state == "Completed":
-                    result = mark_if_outdated(result, self.folder, self.job.data_folders())
             else:
                 self.is_synthetic = has_synthetic_data(self.job)
                 self.devices = devices.of_all_attempts(self.folder, self.attempt.plan)
                 self._announce()
-                data = self.job.data_folders()
-                for problem in await asyncio.to_thread(changed_sources, data.values(), self.folder.out):
-                    self.view.say(f"warning: {problem.detail}. {problem.remedy}")
-                result = await self._federate(afterwards)
-                if result.state == "Completed":
-                    result = await asyncio.to_thread(mark_outdated_copies, result, self.folder, data)
+                result = await self._federate(afterwards, sources)
             if result.state == "Completed":
                 await self._add_extras(report=report)
         return result
@@ -216,8 +212,11 @@ class Run:
             extras.write_label_pages(self.folder, plan)  # the report links only to pages that exist
             await asyncio.to_thread(write_report, self.folder.out)
 
-    async def _federate(self, afterwards: AsyncExitStack) -> Result:
-        """Train the federation and write the final model. The fork servers run until `afterwards` is closed."""
+    async def _federate(self, afterwards: AsyncExitStack, known: Sequence[Problem] = ()) -> Result:
+        """Train the federation and write the final model, and the result with the `known` problems.
+
+        The fork servers run until `afterwards` is closed.
+        """
         plan, now = self.attempt.plan, datetime.now(UTC)
         self.tensorboard = TensorBoard(self.folder.out, plan.evaluation.metric, plan.rounds.count)
         self.tensorboard.write(self.history.records, read_closed(self.folder.out))
@@ -257,6 +256,7 @@ class Run:
         problems += tuple(self._first_model_problems())
         cautions = (*self.cautions, *self.job.cautions(plan, has_run=True))
         problems += tuple(Problem.of(reasons.SETTINGS_DOUBTFUL, each) for each in cautions)
+        problems += tuple(known)
         problems += tuple(consequences(self.folder, plan))
         self.earlier_overlap = await asyncio.to_thread(overlap_with_ancestors, self.folder, plan)
         self.tensorboard.write(self.history.records, [], is_over=True)

@@ -17,7 +17,7 @@ from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.overrides import Override, parse_override
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request
-from fedward_cli.records import parse, write_record
+from fedward_cli.records import parse, read_result, write_record
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.wording import plural
 from fedward_imaging.cpu import reading_threads
@@ -105,6 +105,16 @@ def _check_same_sites(record: Path, wanted: _Simulated, out: Path) -> None:
         raise InputError(f"{out}: has sites from another dataset, number, target or pattern; choose another --out")
     if made.opt_outs != wanted.opt_outs:
         raise outdated_copy(out / SIMULATED_SITES, made)
+    if made.digest and _has_completed(out) and not DataFiles(source, out.resolve()).are_same_as(made.digest):
+        raise InputError(f"{out}: has the results of {source} before that dataset changed; choose another --out")
+
+
+def _has_completed(comparison: Path) -> bool:
+    """Return whether a comparison has runs, and none that is left to resume."""
+    try:
+        return {read_result(run).state for run in runs_within(comparison)} == {"Completed"}
+    except (OSError, InputError):
+        return False
 
 
 def _overrides_of(request: Request) -> list[Override]:

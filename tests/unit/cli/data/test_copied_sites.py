@@ -7,17 +7,14 @@ import numpy as np
 import pytest
 from PIL import Image
 from tests.process.in_process import fedward
-from tests.unit.cli import runs
 
-from fedward_cli.data.copies import check_copies
+from fedward_cli.data.copies import changed_sources, check_copies
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.compare.comparing import compare
 from fedward_cli.local.compare.variants import choose_variants, parse_variants
-from fedward_cli.local.outdated import mark_outdated_copies
 from fedward_cli.local.request import Request
 from fedward_cli.terminal.view import View
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
@@ -86,12 +83,10 @@ def test_the_mark_that_0_7_wrote_beside_the_sites_still_counts(study):
     ],
 )
 def test_a_changed_source_gives_one_warning_and_a_restored_one_none(study, change, warnings):
-    folder = Folder(runs.write(study / "run", runs.result()))
     change(study / "all")
 
-    result = mark_outdated_copies(runs.result(), folder, sites_in(study / "sites").training)
+    found = [each.detail for each in changed_sources(sites_in(study / "sites").training.values(), study / "run")]
 
-    found = [str(each) for each in result.findings if each.code == "ResultOutdated"]
     assert len(found) == warnings
     assert not any("case0" in each or str(study) in each for each in found)
 

@@ -1,19 +1,20 @@
 """A run of an earlier release is reused exactly if today's release reads its unchanged files alike."""
 
 import shutil
-from contextlib import chdir
+from contextlib import chdir, nullcontext
 
 import pytest
 from tests.unit.cli import runs
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, nnunet, noise, save
 
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.run_data import digests_folder
-from fedward_cli.local.attempts import begin
+from fedward_cli.local.attempts import begin, check_up_to_date
 from fedward_cli.local.cohorts import cohort_variables, ensure_key
 from fedward_cli.local.numbering import run_folder
-from fedward_cli.local.outdated import changed_sites, mark_if_outdated, reading_data
+from fedward_cli.local.outdated import changed_sites, reading_data
 from fedward_cli.local.request import Request
 from fedward_cli.records import RESULT, write_record
 from fedward_imaging.datasets.job_cases import cases_of_job
@@ -77,5 +78,5 @@ def test_a_run_notices_that_its_files_were_misread(misreading, state, tmp_path, 
     assert any("differently" in line for line in said) != is_same
     assert changed_sites(folder, job.data_folders()) == ([] if is_same else ["north"])
     if state == "Completed":
-        reasons = [each.reason for each in mark_if_outdated(result, folder, job.data_folders()).problems]
-        assert ("ResultOutdated" in reasons) != is_same
+        with nullcontext() if is_same else pytest.raises(InputError, match="differently"):
+            check_up_to_date(result, folder, job.data_folders())

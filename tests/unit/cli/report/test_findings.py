@@ -12,7 +12,7 @@ from fedward_cli import api
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.findings import DataFinding, in_full
 from fedward_cli.local.insight import wrong_labels_learnt
-from fedward_cli.local.outdated import mark_if_outdated, reading_data
+from fedward_cli.local.outdated import outdated_sites, reading_data
 from fedward_cli.records import (
     WARNINGS,
     DataWarning,
@@ -226,9 +226,7 @@ def test_a_result_is_outdated_by_other_data_but_not_by_a_restored_copy(tmp_path,
     for name, content in files.items():
         (root / name).write_text(content)
 
-    result = mark_if_outdated(runs.result(), folder, {"north": root})
-
-    assert ("ResultOutdated" in {each.code for each in result.findings}) == is_outdated
+    assert bool(outdated_sites(runs.result(), folder, {"north": root})) == is_outdated
 
 
 @pytest.mark.parametrize("once", [False, True])
