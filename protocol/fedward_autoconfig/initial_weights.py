@@ -1,17 +1,18 @@
 """Name the outputs, channels and classes of `model.initial` in a job, so that its weights load by name.
 
-The warnings say what a job cannot keep of these weights, and which order it assumes if their names are unknown.
+A job is refused if their order is unknown. The warnings say what a job cannot keep of these weights.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator, Sequence
 
 from fedward_autoconfig.inputs.channels import RGB
 from fedward_autoconfig.spec.draft import Draft, show_names
 from fedward_autoconfig.spec.earlier import EarlierModel, inherit_field, outputs
 from fedward_protocol.advice import Advice
-from fedward_protocol.classifier import has_exact_head, show_target
+from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
@@ -49,36 +50,38 @@ def keeps_all_channels(plan: Plan) -> bool:
     return earlier is not None and None not in match_names(earlier, plan.data.modalities, channel_name)
 
 
-def initial_region_cautions(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
-    """Yield the warnings about what a segmentation makes of the outputs of `model.initial`."""
+def initial_region_conflicts(plan: Plan, earlier: EarlierModel | None) -> Iterator[Advice]:
+    """Yield a refusal if a segmentation could mix up the outputs of `model.initial`."""
     is_known = earlier is not None and earlier.plan.model.is_built_in
     if has_unnamed_regions(plan) and not is_known:
         yield Advice(
-            f"the outputs of model.initial are unknown, and are assumed to be {_as_list(plan.output_names)}",
+            f"the order of its outputs is unknown, and need not be this job's {_as_list(plan.output_names)}",
             f"name them in their order in training.initialOutputs{_by_label_value(plan)}",
         )
-    yield from _lost_regions(plan)
 
 
-def initial_class_cautions(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
-    """Yield the warnings about what a classifier makes of the head of `model.initial`."""
-    if has_unnamed_classes(plan) and earlier is None:
-        assumed = ", and ".join(map(show_target, plan.data.targets or ()))
-        yield Advice(
-            f"the classes of model.initial are unknown, and are assumed to be {assumed}",
-            "list its targets and classes in training.initialTargets",
+def initial_class_conflicts(plan: Plan, earlier: EarlierModel | None) -> Iterator[Advice]:
+    """Yield a refusal if a classifier could mix up the classes of `model.initial`, or would keep nothing of it."""
+    if forgotten := _forgotten_sites(plan, earlier):
+        yield forgotten
+    elif has_unnamed_classes(plan) and earlier is None:
+        targets = ", ".join(
+            f"{{name: {json.dumps(target.name)}, classes: {json.dumps(target.classes)}}}"
+            for target in plan.data.targets or ()
         )
-    yield from _lost_classes(plan)
-    yield from _forgotten_sites(plan, earlier)
+        yield Advice(
+            "the order of its classes is unknown",
+            f"list them in training.initialTargets, such as [{targets}] if they are in this job's order",
+        )
 
 
-def assumed_channels(plan: Plan) -> Iterator[str]:
-    """Yield the order of channels that the rules have chosen for weights of unknown origin, if there are several."""
+def unknown_channels(plan: Plan) -> Iterator[Advice]:
+    """Yield a refusal if the rules have chosen an order of several channels for weights of unknown origin."""
     channels = plan.data.modalities
     has_order = len(channels) > 1 and [channel_name(name) for name in channels] != RGB
     if has_order and plan.training.initial_channels is None:
         yield Advice(
-            f"the channels of model.initial are unknown, and are assumed to be {_as_list(channels)}",
+            f"the order of its channels is unknown, and need not be the data's {_as_list(channels)}",
             "list them in their order in data.modalities",
         )
 
@@ -91,7 +94,7 @@ def _by_label_value(plan: Plan) -> str:
     return f", such as {_as_list([BACKGROUND, *regions])} if they follow the label values"
 
 
-def _lost_regions(plan: Plan) -> Iterator[str]:
+def lost_regions(plan: Plan) -> Iterator[str]:
     """Yield a warning if a job drops regions of `model.initial`, which may only have got other names."""
     earlier = plan.training.initial_outputs or ()
     lost = _unmatched(earlier, (BACKGROUND, *plan.data.region_names), label_name)
@@ -109,7 +112,7 @@ def _lost_regions(plan: Plan) -> Iterator[str]:
     )
 
 
-def _lost_classes(plan: Plan) -> Iterator[str]:
+def lost_classes(plan: Plan) -> Iterator[str]:
     """Yield a warning for each target of `model.initial` that the job drops, or of which it drops classes."""
     earlier = plan.training.initial_targets or ()
     targets = plan.data.targets or ()
@@ -124,23 +127,27 @@ def _lost_classes(plan: Plan) -> Iterator[str]:
             )
 
 
-def _forgotten_sites(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
-    """Yield a warning if a linear head is fitted without sites that have trained `model.initial`.
+def _forgotten_sites(plan: Plan, earlier: EarlierModel | None) -> Advice | None:
+    """Return a refusal if a linear head is fitted without sites that have trained `model.initial`, or may have.
 
     The fit is convex, so its result depends only on this job's patients.
     """
     if not (has_exact_head(plan) and plan.rounds.count):
-        return
+        return None
     lineage = earlier.plan.lineage if earlier else ()
     absent = [site for site in lineage[0].sites if site not in plan.training_sites] if lineage else []
+    if earlier:
+        absent = [site for site in absent if site not in earlier.absent_sites]
     if earlier and earlier.forgotten_sites is not None:
         absent = list(earlier.forgotten_sites)
     if lineage and not absent:
-        return
-    whom = show_names(absent) if absent else "any other site"
-    yield Advice(
-        f"a linear head is fitted anew to this job's sites, so it forgets what model.initial has learnt at {whom}",
-        "to keep that, let the earlier sites' data train in this job too",
+        return None
+    statement = "a linear head is fitted anew to this job's sites, so it would keep nothing"
+    if not absent:
+        return Advice(f"{statement} of these weights", "remove model.initial, and let all sites' data train")
+    return Advice(
+        f"{statement} of what these weights have learnt at {show_names(absent)}",
+        "let the earlier sites' data train in this job too, or remove model.initial",
     )
 
 

@@ -8,7 +8,12 @@ from dataclasses import dataclass
 from fedward_autoconfig.classification.checks import classification_conflicts, inherit_classifier, other_thresholds
 from fedward_autoconfig.classification.rules import configure_classification
 from fedward_autoconfig.classification.targets import choose_classes
-from fedward_autoconfig.initial_weights import initial_class_cautions, initial_region_cautions
+from fedward_autoconfig.initial_weights import (
+    initial_class_conflicts,
+    initial_region_conflicts,
+    lost_classes,
+    lost_regions,
+)
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.regions import choose_regions
 from fedward_autoconfig.segmentation.rules import (
@@ -38,7 +43,8 @@ class TaskRules:
             Channels, targets, network and patch are taken for every task.
         contradictions: yields warnings about settings of only this task that differ from those of `model.initial`.
         choose_labels: completes only the regions or classes, for a training program that calls `federation.cases()`.
-        initial_cautions: yields warnings about the outputs of `model.initial`, given what is known about that model.
+        initial_cautions: yields warnings about the outputs of `model.initial` that a job drops.
+        initial_conflicts: yields why a job cannot start from `model.initial`, given what is known about that model.
     """
 
     configure: Callable[[Draft, CombinedStatistics, float], None]
@@ -47,7 +53,8 @@ class TaskRules:
     inherit: Callable[[Draft, EarlierModel, Sequence[Statistics]], bool] = lambda *_: False
     contradictions: Callable[[Plan, EarlierModel], Iterable[str]] = lambda *_: ()
     choose_labels: Callable[[Draft, CombinedStatistics], object] = lambda *_: None
-    initial_cautions: Callable[[Plan, EarlierModel | None], Iterable[str]] = lambda *_: ()
+    initial_cautions: Callable[[Plan], Iterable[str]] = lambda *_: ()
+    initial_conflicts: Callable[[Plan, EarlierModel | None], Iterable[str]] = lambda *_: ()
 
 
 _ROWS: Mapping[TaskName, TaskRules] = {
@@ -57,7 +64,8 @@ _ROWS: Mapping[TaskName, TaskRules] = {
         cautions=segmentation_cautions,
         inherit=inherit_regions,
         choose_labels=choose_regions,
-        initial_cautions=initial_region_cautions,
+        initial_cautions=lost_regions,
+        initial_conflicts=initial_region_conflicts,
     ),
     "classification": TaskRules(
         configure=configure_classification,
@@ -65,7 +73,8 @@ _ROWS: Mapping[TaskName, TaskRules] = {
         inherit=inherit_classifier,
         contradictions=other_thresholds,
         choose_labels=choose_classes,
-        initial_cautions=initial_class_cautions,
+        initial_cautions=lost_classes,
+        initial_conflicts=initial_class_conflicts,
     ),
 }
 

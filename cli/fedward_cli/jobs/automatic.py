@@ -40,7 +40,7 @@ from fedward_cli.records import (
 from fedward_imaging.training.pretrained import find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
-from fedward_operator.hub.split_choice import choose_fitted_split
+from fedward_operator.hub.split_choice import choose_split
 from fedward_operator.hub.withheld_scores import describe_lack
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
 from fedward_protocol.datasets.split_sizes import SplitSizes
@@ -107,10 +107,11 @@ def configure_job(
     if initial and not starts_from_fallback and not _sets_in_network(limited, "name"):
         limited = _with_network(limited, initial.name)
     refuses_profiles = any(job.policies[site].spec.privacy.allow_profiles is False for site in found.statistics)
+    split, _ = choose_split(limited, job.min_cases, job.earlier)
     complete = partial(
         configured,
         limited,
-        found.before_split(limited.spec.data.test_share),
+        found.before_split(split.spec.data.test_share),
         starts_from_resnet=starts_from_fallback,
         earlier=job.earlier,
         allows_profiles=not refuses_profiles,
@@ -163,7 +164,7 @@ def _survey_with_or_without_labels(job: JobFile, say: Callable[[str], None]) -> 
 def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     folders = job.data_folders()
     min_cases = {site: job.min_cases[site] for site in folders}
-    fitted, _ = choose_fitted_split(job.job, min_cases, job.earlier)
+    fitted, _ = choose_split(job.job, min_cases, job.earlier)
     found = survey_sites(replace(job, job=fitted), say)
     errors: list[str] = []
     for site, folder in folders.items():

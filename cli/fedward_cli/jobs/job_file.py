@@ -17,7 +17,7 @@ from fedward_cli.records import Configuration
 from fedward_operator.api import FederatedSite, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.api.policy import explain_missing_choice
-from fedward_operator.hub.cautions import cautions, other_method, other_split
+from fedward_operator.hub.cautions import cautions, other_method
 from fedward_operator.hub.defaults import assumed_direction
 from fedward_operator.hub.masking import Trainers, Unmasked, why_unmasked
 from fedward_operator.hub.planning import (
@@ -27,6 +27,7 @@ from fedward_operator.hub.planning import (
     resolve,
     selected_sites,
 )
+from fedward_operator.hub.substitutes import check_substitutes
 from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import awaits_choice, violates_privacy
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
@@ -64,6 +65,7 @@ class JobFile:
         ancestors: The jobs that are known to have trained `model.initial`.
         has_earlier_cohorts: Whether the ancestors' patients are recorded on this machine, so that they keep their
             split.
+        is_baseline: Whether a comparison has derived the job from its federated one, for a pool or a site alone.
         omits_declared_test: Whether the folder `test` of its folder of sites is left out.
         has_own_folders: Whether the sites are folders that the user has named, and no hospitals with policies.
     """
@@ -83,6 +85,7 @@ class JobFile:
     is_full_by_default: bool = False
     ancestors: tuple[Ancestor, ...] = ()
     has_earlier_cohorts: bool = False
+    is_baseline: bool = False
     omits_declared_test: bool = False
     has_own_folders: bool = False
 
@@ -181,10 +184,9 @@ class JobFile:
             return of_spec
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()
-        of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
         if self.configuration:
             of_spec += other_method(each.reason for each in self.configuration.choices)
-        return [*of_spec, *cautions(self.given, plan, self.earlier, sites), *of_split]
+        return [*of_spec, *cautions(self.given, plan, self.earlier, sites)]
 
     @property
     def min_cases(self) -> dict[str, int]:
@@ -251,6 +253,8 @@ class JobFile:
         plan = self.plan()
         for site in plan.sites:
             self.data_folder(site)
+        if is_new and not self.is_baseline:
+            self.check_substitutes(plan)
         demands = {site: self.objections(plan, site, is_new=is_new) for site in plan.sites}
         if lacks := [f"{self.path}: SitePolicy {site}: {each}" for site in demands for each in demands[site]]:
             raise InputError(*lacks)
@@ -258,6 +262,19 @@ class JobFile:
         if has_counted_splits and (missed := Outlook(plan, self.site_sizes()).missed_quorum()):
             raise InputError(f"{self.path}: {missed}")
         return self
+
+    def check_substitutes(self, plan: Plan) -> None:
+        """Check that a new job with this plan would deliver what it asks for.
+
+        Raises:
+            InputError: with each cause and the setting that removes it.
+        """
+        if self.weights is None:  # only a hub knows what has trained the weights of a job or a volume
+            plan = plan.model_copy(update={"model": plan.model.model_copy(update={"initial": None})})
+        try:
+            check_substitutes(self.given, plan, self.earlier)
+        except UnresolvableError as error:
+            raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
 
     def objections(self, plan: Plan, site: str, *, is_new: bool = True) -> list[str]:
         """Return why the privacy section of a site's policy rejects the plan, given what is known of its data."""

@@ -152,7 +152,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
     earlier = earlier_model(weights) if loaded.job.spec.built_in_task else None
     if earlier:
         absent = frozenset(earlier.training_sites).difference(sites_that_trained(weights))
-        earlier = replace(earlier, absent_sites=absent)
+        earlier = replace(earlier, absent_sites=absent, has_cohorts=loaded.has_earlier_cohorts)
     loaded = _without_automatic_test(loaded, earlier)
     if earlier is None:
         return loaded

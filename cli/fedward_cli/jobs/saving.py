@@ -15,6 +15,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.jobs.portability import IMAGE_GUIDE
 from fedward_operator.api.policy import Privacy
+from fedward_operator.hub.planning import given_fields
 
 _MAX_ANNOTATION_BYTES = 200_000
 """The JSON size above which a job needs server-side apply.
@@ -51,7 +52,8 @@ def save_job(job: JobFile, file: Path) -> str:
         InputError: no hub could run the job.
     """
     if job.policies and (job.code or not job.job.spec.model.config_map):
-        job.plan()
+        job.check_substitutes(job.plan())
+    job = _with_initial_targets(job)
     try:
         file.write_text(job.manifest(), encoding="utf-8")
     except FileNotFoundError as error:
@@ -67,6 +69,16 @@ def save_job(job: JobFile, file: Path) -> str:
         options += " --server-side"
     steps = f"wrote {file}. Next:\n  fedward run {name} {folders}\n  kubectl apply{options} -f {name}"
     return "\n".join((steps, *_conditions(job)))
+
+
+def _with_initial_targets(job: JobFile) -> JobFile:
+    """Name the classes of `model.initial`, which a hub cannot read from the weights on a volume."""
+    targets = job.earlier.plan.data.targets if job.earlier else None
+    if not (targets and job.job.spec.data.targets) or job.job.spec.training.initial_targets:
+        return job
+    spec = given_fields(job.job.spec)
+    named = [{"name": target.name, "classes": list(target.classes or ())} for target in targets]
+    return job.with_spec(spec | {"training": spec.get("training", {}) | {"initialTargets": named}})
 
 
 def _conditions(job: JobFile) -> Iterator[str]:

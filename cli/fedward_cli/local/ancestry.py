@@ -84,7 +84,7 @@ def with_forgotten_sites(job: JobFile) -> JobFile:
         return job
     latest = earlier.plan.lineage[0].job
     fitted = [site for site in ModelHistory.of(job.weights).trained_sites() if site.plan.job == latest]
-    if not fitted:  # the head was fitted elsewhere, so only the names of its sites are known
+    if not (fitted and job.policies):  # the head was or will be fitted elsewhere, so only names can be compared
         return job
 
     external = job.job.spec.evaluation.external_sites or ()

@@ -22,6 +22,7 @@ from fedward_cli.jobs.portability import file_notes
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
+from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.chosen_model import describe_chosen_model, is_chosen
 from fedward_cli.local.preparation import estimated_preparation, memory_warnings
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment, preloaded, running_shared_server
@@ -38,7 +39,7 @@ from fedward_protocol.parsing.yaml_text import dump_all
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.plan.applicability import fields_ignored_by_bundles
 from fedward_protocol.privacy.required_filters import added_filter_warning
-from fedward_protocol.privacy.utility import can_be_estimated, filter_warning, learning_warning
+from fedward_protocol.privacy.utility import can_be_estimated, learning_warning
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.region_metrics import metric_names
@@ -89,7 +90,9 @@ def _data_if_present(job: JobFile) -> SiteData | None:
 
 
 def _document(job: JobFile) -> dict[str, Any]:
-    plan = job.check_local().plan() if job.policies else job.plan()
+    plan = with_forgotten_sites(job).check_local().plan() if job.policies else job.plan()
+    if not job.policies:
+        job.check_substitutes(plan)
     model = None if _missing_packages(job) else _first_model(job, plan)
     document = plan_with_masking(plan, job.why_unmasked(plan))
     if job.policies:
@@ -158,8 +161,6 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield f"warning: {warning}"
     if job.policies and not job.needs_hub and not _missing_packages(job):
         yield from (f"warning: {each}" for each in learning_warnings(job, job.plan(), job.site_data))
-    elif job.job.spec.training.penalties and not job.needs_hub:
-        yield from (f"warning: {each}" for each in _filter_warnings(job, job.plan()))
     if not job.needs_hub:
         yield from (f"warning: {each}" for each in _added_filter_warnings(job, job.plan()))
         yield from (f"warning: {each}" for each in privacy_warnings(job, job.plan(), job.site_data))
@@ -175,11 +176,10 @@ def caveats(job: JobFile) -> Iterator[str]:
 
 
 def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Iterator[str]:
-    """Yield warnings if differential privacy, filters or a healthy site would keep the model from learning much.
+    """Yield warnings if differential privacy or a healthy site would keep the model from learning much.
 
     `found` holds the sites' statistics. If it is None, they are computed when they are needed.
     """
-    yield from _filter_warnings(job, plan)
     if found:
         yield from drift_warnings(plan, {site: label_counts(own) for site, own in found.statistics.items()})
     if not can_be_estimated(plan):
@@ -188,13 +188,6 @@ def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Itera
     patients = [each.patients for site, each in statistics.items() if site in plan.training_sites]
     parameters = create_first_model(plan, job.path).trained_parameters(plan)
     if warning := learning_warning(plan, parameters, patients):
-        yield warning
-
-
-def _filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
-    policies = [policy for site, policy in job.policies.items() if site in plan.training_sites]
-    required = [rule for policy in policies for rule in policy.spec.privacy.required_filters]
-    if warning := filter_warning(plan, [*plan.privacy.filters, *required]):
         yield warning
 
 

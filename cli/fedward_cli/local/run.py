@@ -96,9 +96,9 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
             view.say(f"warning: {warning}")
         is_new = not has_begun(folder.out)
         job = configure_job(with_starting_terms(job, folder), view.say, folder.out)
+        job = with_forgotten_sites(job)
         job = job.resuming(None if is_new else BegunRun.read(folder)).check_local(is_new=is_new)
         check_copies(job.data_folders().values())
-        job = with_forgotten_sites(job)
         found = job.site_data
         if is_new:  # a begun run continues, with a warning
             check_bundle_labels(job)

@@ -20,7 +20,7 @@ from fedward_operator.site.terms import describe_rules
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUT_FILE
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.required_filters import added_filter_warning
-from fedward_protocol.privacy.utility import filter_warning, learning_warning
+from fedward_protocol.privacy.utility import learning_warning
 
 Row = first_sheet.Row
 
@@ -320,7 +320,5 @@ def _warnings_about_learning(subject: Subject, account: Account) -> Iterator[str
         warning = learning_warning(plan, subject.parameters, [patients] * len(plan.training_sites))
         if warning:
             yield f"If the other sites have as many patients as yours, {warning}."
-    if warning := filter_warning(plan, account.allowance.filters):
-        yield f"With the filters that run at your site, {warning}."
     if added := added_filter_warning(plan, [each.name for each in account.allowance.filters]):
         yield f"Let the researcher know that {added.statement}."

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
@@ -12,7 +11,6 @@ from fedward_autoconfig.classification.rules import TOO_SHORT_FOR_A_HEAD
 from fedward_autoconfig.classification.targets import names_show_positive
 from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import contradictions
-from fedward_autoconfig.initial_weights import assumed_channels
 from fedward_autoconfig.inputs.channels import unused_channels
 from fedward_autoconfig.spec.draft import Choice, show_names
 from fedward_autoconfig.spec.earlier import EarlierModel
@@ -45,7 +43,7 @@ def cautions(
     warnings = contradictions(plan, earlier) if earlier else []
     task = plan.model.built_in_task
     if task and plan.model.initial:
-        warnings += rules_of(task).initial_cautions(plan, earlier)
+        warnings += rules_of(task).initial_cautions(plan)
     warnings += _nobody_held_out(plan, earlier.plan) if earlier else ()
     warnings += _test_left_out(plan, earlier.plan) if earlier else ()
     known = list(sites)
@@ -73,37 +71,7 @@ def cautions(
                 "normalisation, spacing and patch",
             )
         )
-        if not given["data"].get("modalities"):
-            warnings += assumed_channels(plan)
     return [*warnings, *_guessed_positives(given, plan, earlier)]
-
-
-def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
-    """Yield a warning if a job splits its patients with other settings than the job that trained `model.initial`.
-
-    The split's seed and its fractions are compared, if the two jobs share a training site. With another
-    split, patients who trained the initial model may now be scored, which makes the scores too good.
-    """
-    if earlier is None or not (shared := sorted(set(plan.training_sites) & set(earlier.plan.training_sites))):
-        return
-    before = earlier.plan
-    has_split_seed = plan.data.split_seed is not None or before.data.split_seed is not None
-    has_same_test = plan.data.withheld_from_test == before.data.withheld_from_test
-    validation = None if has_same_test and not plan.data.validation_fraction else plan.data.validation_fraction
-    settings = {
-        "data.splitSeed" if has_split_seed else "seed": (plan.split_seed, before.split_seed),
-        "data.validationFraction": (validation, before.data.validation_fraction),
-        "data.testFraction": (plan.data.test_fraction, before.data.test_fraction),
-        "data.fitSplit": (json.dumps(plan.data.fits_split), json.dumps(before.data.fits_split)),
-        "data.fold": (_fold_of(plan), _fold_of(before)),
-    }
-    differing = [f"{field}: {theirs or 0}" for field, (own, theirs) in settings.items() if own not in (None, theirs)]
-    if differing:
-        yield Advice(
-            f"scores may be too optimistic: the job of model.initial had {', '.join(differing)}, so that model may "
-            f"have been trained on patients who are now held out at {', '.join(shared)}",
-            "use the same split as that job",
-        )
 
 
 def _other_numbering(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
@@ -142,11 +110,6 @@ def _other_numbering(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
             f"{show_names(differing)}",
             f"list the classes in the program, {by_name}",
         )
-
-
-def _fold_of(plan: Plan) -> str:
-    fold = plan.data.fold
-    return f"{{number: {fold.number}, count: {fold.count}}}" if fold else "null"
 
 
 def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[str]:

@@ -44,6 +44,7 @@ from fedward_operator.hub.planning import (
     without_automatic_test,
 )
 from fedward_operator.hub.statistics import SharedData, shared_data
+from fedward_operator.hub.substitutes import check_substitutes
 from fedward_operator.hub.version_skew import skewed_sites
 from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, with_earlier_splits
 from fedward_operator.kube import kinds
@@ -224,6 +225,7 @@ class Planner:
             trainers = _trainers(heartbeats.values())
             code = await self._code(owner, spec)
             plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers)
+            check_substitutes(given, plan, earlier)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])
         if plan.rounds.count and (lack := lack_of_findings(plan.training_sites, statistics, plan.data)):

@@ -15,11 +15,11 @@ from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.draft import Effort
-from fedward_autoconfig.spec.earlier import EarlierModel, UnfitModelError
+from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, masking, task_rules
 from fedward_operator.hub.defaults import direction_for, training_of
-from fedward_operator.hub.split_choice import choose_fitted_split
+from fedward_operator.hub.split_choice import choose_split
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
@@ -139,12 +139,12 @@ def configured(
 
     sizes = sizes or {}
     min_cases = {site: size.min_cases for site, size in sizes.items()}
-    job, split_choices = choose_fitted_split(job, min_cases, earlier)
+    job, split_choices = choose_split(job, min_cases, earlier)
     job, inherited = _inherit_settings(job, earlier, training_statistics)
     _check_capabilities(job.spec, capabilities)
     auto = job.spec.model.auto
     if auto is None:
-        return job, inherited.choices
+        return job, (*inherited.choices, *(each for each in split_choices if each.reason == REASON))
 
     task = job.spec.built_in_task
     default_effort: Effort = "full" if has_gpu else "quick"

@@ -1,29 +1,91 @@
-"""Decide whether an automatic or continued job fits its split to the sites' `minCases`."""
+"""Choose the split of an automatic or continued job: that of `model.initial`, or one fitted to `minCases`."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+import json
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any
+
+from pydantic.alias_generators import to_camel
 
 from fedward_autoconfig import Choice
-from fedward_autoconfig.spec.earlier import EarlierModel
+from fedward_autoconfig.spec.earlier import REASON, EarlierModel, as_json
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
+from fedward_protocol.advice import Advice
+from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
 
 _FIELD = "data.fitSplit"
 
 
-def choose_fitted_split(
+def choose_split(
     job: FederatedJob, min_cases: Mapping[str, int], earlier: EarlierModel | None
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
-    """Return the job with `data.fitSplit` and the reason for it, or else the unchanged job and no choice.
+    """Return the job with the fields of its split that it leaves to the rules, and the reason for each.
 
-    The rule reads no statistics, so that a local run can apply it before it reads and splits the data.
+    The rules read no statistics, so that a local run can apply them before it reads and splits the data.
 
     Args:
         job: The job as the user wrote it.
         min_cases: The `minCases` of each of the job's sites.
         earlier: The model of `model.initial`, if it is known.
     """
+    job, inherited = _inherit_split(job, min_cases, earlier)
+    job, fitted = _choose_fitted_split(job, min_cases, earlier)
+    return job, (*inherited, *fitted)
+
+
+def split_conflicts(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
+    """Yield a refusal if a job would hold out patients who have trained `model.initial`, by drawing another split."""
+    if earlier is None or earlier.has_cohorts:
+        return
+    before = earlier.plan
+    shared = sorted(set(plan.training_sites) & set(before.training_sites))
+    has_same_test = plan.data.withheld_from_test == before.data.withheld_from_test
+    # A job that holds out nobody in a split needs no draw for it.
+    validation = None if has_same_test and not plan.data.validation_fraction else plan.data.validation_fraction
+    settings = {
+        "data.splitSeed": (plan.split_seed, before.split_seed),
+        "data.validationFraction": (validation, before.data.validation_fraction),
+        "data.testFraction": (plan.data.test_fraction, before.data.test_fraction),
+        "data.fitSplit": (plan.data.fits_split, before.data.fits_split),
+    }
+    differing = {field: theirs for field, (own, theirs) in settings.items() if own not in (None, theirs)}
+    if plan.data.fold != before.data.fold:
+        differing["data.fold"] = as_json(before.data.fold)
+    if shared and differing:
+        values = ", ".join(f"{field}: {json.dumps(value)}" for field, value in differing.items())
+        yield Advice(
+            f"its job had {values}, so it may have trained on patients whom this job holds out at {', '.join(shared)}",
+            f"remove {' and '.join(differing)} from this job, or rename a site that has only other patients now",
+        )
+
+
+def _inherit_split(
+    job: FederatedJob, min_cases: Mapping[str, int], earlier: EarlierModel | None
+) -> tuple[FederatedJob, tuple[Choice, ...]]:
+    """Repeat the draw of the job behind `model.initial`, if no site has a record of its result."""
+    spec = job.spec
+    if earlier is None or earlier.has_cohorts or not _may_share_sites(spec, min_cases, earlier):
+        return job, ()
+    before = earlier.plan
+    changes: dict[str, Any] = {}
+    if spec.data.split_seed is None and spec.seed != before.split_seed:
+        changes["split_seed"] = before.split_seed
+    if "validation_fraction" not in spec.data.model_fields_set:
+        changes["validation_fraction"] = before.data.validation_fraction
+    if not spec.data.test_share:
+        changes |= {"test_fraction": before.data.test_fraction, "fold": before.data.fold}
+    changes = {name: value for name, value in changes.items() if value != getattr(spec.data, name)}
+    data = spec.data.model_copy(update=changes)
+    choices = tuple(Choice(f"data.{to_camel(name)}", as_json(value), REASON) for name, value in changes.items())
+    return job.model_copy(update={"spec": spec.model_copy(update={"data": data})}), choices
+
+
+def _choose_fitted_split(
+    job: FederatedJob, min_cases: Mapping[str, int], earlier: EarlierModel | None
+) -> tuple[FederatedJob, tuple[Choice, ...]]:
+    """Return the job with `data.fitSplit` and the reason for it, or else the unchanged job and no choice."""
     spec = job.spec
     if spec.model.auto is None and spec.built_in_task is None:
         return job, ()

@@ -30,6 +30,7 @@ from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import score_noise, shared_noise
 from fedward_protocol.privacy.composition import excess, planned_loss
+from fedward_protocol.privacy.utility import filter_conflict
 from fedward_protocol.quantities import parse_quantity
 from fedward_protocol.reasons import Reason, describe
 
@@ -180,6 +181,9 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "", *, is_new: bo
     # The other rules are about training, and the gateway lets no update of an external site leave.
     if not plan.is_external(site):
         yield from _check_training(plan, privacy)
+        if is_new and (text := filter_conflict(plan, privacy.required_filters)):
+            remedy = "the site requires that filter, so fine-tune with model.auto.effort: full, or remove the site"
+            yield Rejected(reasons.PLAN_INVALID, f"{text}; {remedy}")
     if privacy.needs_noisy_scores and plan.evaluation.noise is None:
         yield from _check_exact_scores(plan, site)
 

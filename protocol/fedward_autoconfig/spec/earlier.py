@@ -33,6 +33,7 @@ class EarlierModel:
         absent_sites: The sites that the plans of its jobs list, but whose updates are known not to be in the weights.
         forgotten_sites: The sites of its latest training whose data do not train in the new job. None if only their
             names are known, as on a cluster.
+        has_cohorts: Whether its sites have recorded their patients' splits, as a hospital's gateway does.
     """
 
     plan: Plan
@@ -41,6 +42,7 @@ class EarlierModel:
     image_size_range: SizeRange | None = None
     absent_sites: frozenset[str] = frozenset()
     forgotten_sites: tuple[str, ...] | None = None
+    has_cohorts: bool = True
 
     @property
     def training_sites(self) -> tuple[str, ...]:

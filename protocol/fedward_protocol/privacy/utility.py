@@ -17,7 +17,7 @@ MOST_NOISE = 0.5
 _MAX_PROBE_NOISE = 1.0
 """The same for a DINOv2Probe, which was measured to lose less than 0.1 Dice up to this ratio."""
 _MIN_KEPT = 0.1
-"""A linear head gets a warning if the filter `percentile` keeps a smaller share of each update than this.
+"""A linear head is refused if the filter `percentile` keeps a smaller share of each update than this.
 
 The head was measured to keep its AUC with 0.1, and to lose it with 0.01.
 """
@@ -84,8 +84,8 @@ def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) 
     )
 
 
-def filter_warning(plan: Plan, filters: Iterable[Filter]) -> str | None:
-    """Return a warning if filters, of the job or of a site, would destroy the exact fit of a linear head."""
+def filter_conflict(plan: Plan, filters: Iterable[Filter]) -> str | None:
+    """Return why a job is refused if filters, of the job or of a site, would destroy the exact fit of a linear head."""
     harmful = {
         rule.name
         for rule in filters
@@ -93,8 +93,5 @@ def filter_warning(plan: Plan, filters: Iterable[Filter]) -> str | None:
     }
     if not (harmful and has_exact_head(plan) and plan.rounds.count):
         return None
-    return Advice(
-        f"the linear head will probably learn little, because filtering with {' and '.join(sorted(harmful))} also "
-        "changes its solver's memory",
-        "protect patients with training.differentialPrivacy instead of such a filter",
-    )
+    names = " and ".join(sorted(harmful))
+    return f"a linear head cannot be fitted through {names}, which also changes its solver's memory"

@@ -1,7 +1,10 @@
 """A job names the outputs, channels and classes of the model that it starts from, and says what it cannot keep."""
 
+import re
+
 import numpy as np
 import pytest
+import yaml
 from scipy.special import softmax
 from tests.unit.autoconfig.classification import factories as classifiers
 from tests.unit.autoconfig.factories import channel, job_spec, named, plan_for, site
@@ -11,7 +14,8 @@ from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_imaging.classification import exact_fit
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import cautions
-from fedward_operator.hub.planning import configured, given_fields, resolve
+from fedward_operator.hub.planning import UnresolvableError, configured, given_fields, resolve
+from fedward_operator.hub.substitutes import check_substitutes
 from fedward_protocol.classifier import logit_counts
 from fedward_protocol.linear_head import BIAS, WEIGHT
 from fedward_protocol.plan import Model, Script
@@ -34,6 +38,7 @@ def continued(earlier, *sites, names=None, **given):
     job, _ = configured(asked, statistics, has_gpu=False, earlier=model)
     labels = {name: {} for name in statistics}
     plan = resolve(job, labels, None, "example.org", DIGEST, earlier.lineage if earlier else ())
+    check_substitutes(given_fields(asked.spec), plan, model)
     return plan, "\n".join(cautions(given_fields(asked.spec), plan, model, sites))
 
 
@@ -43,7 +48,6 @@ def test_the_earlier_outputs_are_named_whatever_the_labels_are(labels):
 
     assert plan.training.initial_outputs == ("background", "kidney", "liver")
     assert ("also segments kidney," in warnings) == ("kidney" not in labels)
-    assert "assumed" not in warnings
 
 
 def test_the_advice_for_a_renamed_label_removes_the_warning():
@@ -61,14 +65,38 @@ def test_a_single_region_keeps_its_weights_under_another_name():
     assert "data.regions" in warnings
 
 
-def test_weights_from_elsewhere_get_a_warning_with_the_assumed_orders_until_they_are_named():
-    _, warnings = continued(None, ORGANS)
-    assert "assumed to be [background, kidney, liver]" in warnings
-    assert "such as [background, liver, kidney]" in warnings
-    assert "assumed to be [t1n, t2w]" in warnings
+OUTPUTS = {"training": {"initialOutputs": ["background", "liver", "kidney"]}}
+CHANNELS = {"data": {"modalities": ["t2w", "t1n"]}}
 
-    names = {"training": {"initialOutputs": ["background", "liver", "kidney"]}, "data": {"modalities": ["t2w", "t1n"]}}
-    assert "assumed" not in continued(None, ORGANS, **names)[1]
+
+@pytest.mark.parametrize(
+    ("given", "missing"),
+    [(CHANNELS, r"training\.initialOutputs, such as \[background, liver, kidney\]"), (OUTPUTS, r"data\.modalities")],
+)
+def test_weights_from_elsewhere_are_refused_until_their_outputs_and_channels_are_named(given, missing):
+    with pytest.raises(UnresolvableError, match=missing) as refused:
+        continued(None, ORGANS, **given)
+    assert len(refused.value.findings) == 1
+
+    plan, _ = continued(None, ORGANS, **OUTPUTS, **CHANNELS)
+    assert plan.data.modalities == ("t2w", "t1n")
+
+
+def test_weights_from_elsewhere_with_one_region_and_one_channel_need_no_names():
+    plan, _ = continued(None, site(labels=("lesion",), channels=("t2w",)))
+    assert plan.model.initial == DIGEST
+
+
+def test_a_classifier_from_elsewhere_is_refused_until_its_classes_are_named():
+    model = {"network": {"name": "MobileNetV3"}}
+    with pytest.raises(UnresolvableError, match=r"training\.initialTargets") as refused:
+        continued(None, classifiers.hospital(*"ab"), model=model, data=targets(*"ab"))
+
+    example = yaml.safe_load(re.search("such as (.*) if they", str(refused.value))[1])
+    plan, _ = continued(
+        None, classifiers.hospital(*"ab"), model=model, data=targets(*"ab"), training={"initialTargets": example}
+    )
+    assert plan.training.initial_targets[0].classes == ("a", "b")
 
 
 def test_a_channel_keeps_its_weights_and_its_window_beside_a_new_one():
@@ -102,14 +130,15 @@ def targets(*classes):
     return {"targets": [{"name": "diagnosis", "classes": classes}]}
 
 
-@pytest.mark.parametrize(("names", "forgotten"), [(["west"], "north"), (["north", "west"], None)])
-def test_a_linear_head_is_warned_of_the_sites_that_it_forgets(names, forgotten):
+def test_a_linear_head_is_not_trained_without_the_sites_that_it_would_forget():
     hospital = classifiers.hospital()
+    earlier = classifiers.plan_for(hospital)
 
-    _, warnings = continued(classifiers.plan_for(hospital), *[hospital] * len(names), names=names)
+    with pytest.raises(UnresolvableError, match="learnt at north"):
+        continued(earlier, hospital, names=["west"])
 
-    assert ("fitted anew" in warnings) == (forgotten is not None)
-    assert ("learnt at north" in warnings) == (forgotten is not None)
+    assert continued(earlier, hospital, hospital, names=["north", "west"])[0].rounds.count
+    assert continued(earlier, hospital, names=["west"], rounds={"count": 0})[0].sites == ("west",)
 
 
 def probabilities(tensors, classes):

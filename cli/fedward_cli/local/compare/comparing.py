@@ -13,12 +13,13 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_cli.folders.run import Folder, locked_comparison
 from fedward_cli.installation import install_command
-from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.automatic import configure_job, has_begun
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.loading import changed_job
 from fedward_cli.jobs.new_job import is_bundle
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.compare.folds import FoldedDesign, jobs_of_folds, with_first_fold
 from fedward_cli.local.compare.further_changes import further_changes
 from fedward_cli.local.compare.page import write_comparison
@@ -188,4 +189,7 @@ def _configured(job: JobFile, out: Path, say: Callable[[str], None], fold: int |
     first = changed_job(job, with_seed(job, seed), {})
     if not Folder(folder := run_folder_of(out, FEDERATED, seed, fold)).plan.exists():
         say("reading each site's list of patients")
-    return configure_job(first, View().say, folder)  # each training repeats its messages
+    configured = configure_job(first, View().say, folder)  # each training repeats its messages
+    if not has_begun(folder):  # the baselines are not checked, and may be trained first
+        with_forgotten_sites(configured).check_substitutes(configured.plan())
+    return configured

@@ -111,7 +111,7 @@ def _announcement(total: int, missing: int, durations: Sequence[float]) -> str:
 
 def _timed(design: Design | FoldedDesign, training: Training, run: Run, view: View) -> Result:
     """Run a training, and add the time to its cost. A run that had completed is only checked against its job."""
-    job = design.job_to_run(training, view.say)
+    job = replace(design.job_to_run(training, view.say), is_baseline=training.variant.kind != FEDERATED)
     before = _progress_of(training)
     began, cpu_before = time.monotonic(), _cpu_seconds()
     try:

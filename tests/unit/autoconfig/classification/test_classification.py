@@ -1,12 +1,13 @@
 """The rules of the classification task, and the jobs that the hub refuses."""
 
+from contextlib import nullcontext
+
 import pytest
 from tests.unit.autoconfig.classification.factories import MOBILENET, hospital, plan_for
 from tests.unit.autoconfig.factories import named, site
 from tests.unit.operator.site.conftest import policy
 
 from fedward_cli.errors import InputError
-from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.request import Request
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
@@ -14,6 +15,8 @@ from fedward_operator.api.job import Resources
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_operator.hub.statistics import SharedData
+from fedward_operator.hub.substitutes import check_substitutes
+from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.classifier import architecture_of, scored_classes
 from fedward_protocol.plan import Target
 from fedward_protocol.prediction_checks import sends_profiles
@@ -255,7 +258,7 @@ def test_a_hospitals_review_names_the_classes_and_what_a_linear_head_reveals():
 
 
 @pytest.mark.parametrize(
-    ("rule", "is_warned"),
+    ("rule", "is_refused"),
     [
         ({"name": "gaussianNoise", "maxNorm": 1, "multiplier": 1}, True),
         ({"name": "svt"}, True),
@@ -264,17 +267,19 @@ def test_a_hospitals_review_names_the_classes_and_what_a_linear_head_reveals():
         ({"name": "normClip", "maxNorm": 1}, False),
     ],
 )
-def test_filters_that_destroy_a_linear_head_get_a_warning(tmp_path, rule, is_warned):
-    job = Request(None, [f"north={tmp_path}"], targets=["diagnosis"]).job()
+def test_filters_that_destroy_a_linear_head_are_refused_for_a_new_job(rule, is_refused):
     head, tuned = (plan_for(hospital(), has_gpu=has_gpu, privacy={"filters": [rule]}) for has_gpu in (False, True))
-    plan = plan_for(hospital())
-    rules = policy(privacy={"requiredFilters": [rule]})
+    privacy = policy(privacy={"requiredFilters": [rule], "exactResults": True}).privacy
 
-    found = review(Subject(plan, plan.sites[0], rules, None, Resources(), "waits for your approval"))
+    def is_rejected(plan, *, is_new=True):
+        return any("solver's memory" in each.message for each in violates_privacy(plan, privacy, is_new=is_new))
 
-    assert any("solver's memory" in each for each in found.warnings) == is_warned
-    assert any("training.differentialPrivacy" in each for each in learning_warnings(job, head, None)) == is_warned
-    assert list(learning_warnings(job, tuned, None)) == []
+    with pytest.raises(UnresolvableError, match="solver's memory") if is_refused else nullcontext():
+        check_substitutes({}, head, None)
+    check_substitutes({}, tuned, None)
+    assert is_rejected(plan_for(hospital())) == is_refused
+    assert not is_rejected(plan_for(hospital()), is_new=False)
+    assert not is_rejected(tuned)
 
 
 @pytest.mark.parametrize(("rounds", "is_frozen"), [(1, False), (2, False), (3, True)])

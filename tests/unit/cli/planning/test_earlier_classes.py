@@ -8,12 +8,13 @@ import yaml
 from tests.unit.autoconfig.classification.factories import hospital, plan_for
 
 from fedward.initial import load_initial
-from fedward_autoconfig.initial_weights import initial_class_cautions
+from fedward_autoconfig.initial_weights import initial_class_conflicts
 from fedward_cli.errors import InputError
 from fedward_cli.folders.bundles import WEIGHTS, write_files
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.loading import load_job
+from fedward_cli.jobs.saving import save_job
 from fedward_cli.local.ancestry import with_forgotten_sites
 from fedward_cli.local.outdated import reading_data
 from fedward_cli.local.request import Request
@@ -25,11 +26,12 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import write_tensors
 
 CLASSES = ("malignant", "benign")
+TARGETS = [{"name": "diagnosis", "classes": CLASSES}]
 
 
 @pytest.fixture(params=["run", "bundle"])
 def weights(request, tmp_path):
-    plan = plan_for(hospital(), data={"targets": [{"name": "diagnosis", "classes": CLASSES}]})
+    plan = plan_for(hospital(), data={"targets": TARGETS})
     if request.param == "run":
         write_files(tmp_path, {"run/plan.json": plan.canonical().decode(), "model.safetensors": ""})
         return tmp_path / "model.safetensors"
@@ -87,12 +89,14 @@ def test_a_local_job_is_asked_for_the_direction_of_an_unknown_metric(tmp_path):
     assert "evaluation.direction" in warning
 
 
-def test_a_saved_job_states_what_it_inherits_because_a_hub_cannot_read_the_description(weights):
-    (saved,) = yaml.safe_load_all(explicit_job(weights).manifest())
+def test_a_saved_job_states_what_it_inherits_because_a_hub_cannot_read_the_description(weights, tmp_path):
+    save_job(explicit_job(weights), tmp_path / "job.yaml")
+    (saved,) = yaml.safe_load_all((tmp_path / "job.yaml").read_text())
 
     assert saved["metadata"]["name"] == "classification"
     assert saved["spec"]["data"]["modalities"] == ["image"]
     assert saved["spec"]["training"]["normalization"][0]["upper"] == 255
+    assert saved["spec"]["training"]["initialTargets"] == [{"name": "diagnosis", "classes": list(CLASSES)}]
 
 
 def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(weights):
@@ -112,13 +116,26 @@ def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(wei
     assert job.cautions(begun)[0].startswith("training.normalization of image is nonzero, but model.initial has")
 
 
-@pytest.mark.parametrize("weights", ["run"], indirect=True)
-@pytest.mark.parametrize(
-    ("setting", "warnings"),
-    [("seed=0", 0), ("seed=3", 1), ("data.testFraction=0.2", 1), ("data.splitSeed=0", 0), ("data.splitSeed=3", 1)],
-)
-def test_another_split_than_that_of_the_earlier_run_gets_a_warning(weights, setting, warnings):
-    assert sum("may be too optimistic" in each for each in explicit_job(weights, setting).cautions()) == warnings
+@pytest.fixture
+def without_cohorts(tmp_path):
+    """The weights of a run whose sites have no record of their split, as if it came from a cluster."""
+    plan = plan_for(hospital(), seed=7, data={"targets": TARGETS, "validationFraction": 0.3, "testFraction": 0.1})
+    write_files(tmp_path, {"run/plan.json": plan.canonical().decode(), "model.safetensors": ""})
+    return tmp_path / "model.safetensors"
+
+
+@pytest.mark.parametrize("setting", ["seed=0", "seed=3", "data.splitSeed=7"])
+def test_a_job_repeats_the_split_of_an_earlier_run_that_left_no_cohorts(without_cohorts, setting):
+    plan = explicit_job(without_cohorts, setting).check_local().plan()
+    assert (plan.split_seed, plan.data.validation_fraction, plan.data.test_fraction) == (7, 0.3, 0.1)
+
+
+@pytest.mark.parametrize("field", ["data.splitSeed=3", "data.validationFraction=0.2", "data.testFraction=0.2"])
+def test_another_split_is_refused_unless_the_job_has_begun(without_cohorts, field):
+    job = explicit_job(without_cohorts, field)
+    with pytest.raises(InputError, match=f"remove {field.partition('=')[0]} from"):
+        job.check_local()
+    assert job.check_local(is_new=False) is job
 
 
 @pytest.mark.parametrize("weights", ["run"], indirect=True)
@@ -163,6 +180,6 @@ def test_the_sites_that_a_linear_head_forgets_are_recognised_by_their_data(tmp_p
     job = Request(None, [f"{site}={tmp_path / folder}"], overrides=[f"model.initial.file={run.model}"]).job()
 
     earlier = with_forgotten_sites(job).earlier
-    warnings = "".join(initial_class_cautions(plan, earlier))
+    refusals = "".join(initial_class_conflicts(plan, earlier))
     assert earlier.forgotten_sites == forgotten
-    assert ("learnt at north" in warnings) == bool(forgotten)
+    assert ("learnt at north" in refusals) == bool(forgotten)
