@@ -27,6 +27,7 @@ class Declared:
         is_excluded: The case is set aside, or an opt-out excludes its patient.
         may_have_opted_out: The dataset has opt-outs, and declares only the patients of other cases.
         refusal: The error for a program that lists the case, if a file that Fedward does not read holds it out.
+        is_held_out: The hospital keeps this labelled case from training and validation, or has set it aside.
         aliases: The other names of the case and its patient, which an opt-out can use.
         scans: Those of the `files` that are no masks.
     """
@@ -41,6 +42,7 @@ class Declared:
     aliases: tuple[str, ...] = ()
     scans: tuple[Path, ...] = ()
     may_have_opted_out: bool = False
+    is_held_out: bool = False
 
 
 class Declarations:
@@ -83,6 +85,10 @@ class Declarations:
     def restricts_cases(self) -> bool:
         """Return whether the hospital has excluded any case, or assigned one to a split."""
         return any(case.is_excluded or case.may_have_opted_out or case.part or case.refusal for case in self.cases)
+
+    def held_out_patients(self, *, is_external: bool) -> set[str]:
+        """Return the patients with a case that the job must not use as any other. An external site has no split."""
+        return {case.patient for case in self.cases if case.is_held_out and (case.is_excluded or not is_external)}
 
     def _look_up(self, index: Mapping[str, Declared], path: str) -> Declared | None:
         return index.get(os.path.realpath(self.root / path)) or index.get(os.path.realpath(path)) or index.get(path)

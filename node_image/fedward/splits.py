@@ -94,7 +94,8 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
         proposed: the program's own split. It is kept unless the hospital has one, or it divides a patient.
 
     Raises:
-        RefusedError: there is no case, not one patient for each, or an opt-out that cannot be enforced.
+        RefusedError: there is no case, not one patient for each, or an opt-out or a held-out case that cannot be
+            enforced.
     """
     if patients is not None and len(cases) != len(patients):
         detail = "federation.split() got different numbers of cases and patients; pass each case's patient"
@@ -113,6 +114,8 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
         given = [replace(each, named=each.own) for each in given]
     withdrawals = match_withdrawals(given, declarations)
     check_enforced(given, declarations, enrolment.lines_without_patient(withdrawals))
+    if not members:
+        _check_recognised(given, declarations, job)
     _warn_of_unknown(given, declarations)
     parts = _new_parts(given, withdrawals.excluded, job, proposed)
     allowed = _are_allowed(given, parts, has_cohort=members > 0, has_program_names=is_earlier)
@@ -187,6 +190,23 @@ def _place_pooled(cases: Sequence[object], patients: list[str], job: Job) -> Pla
         given = [now if now.own.files else before for before, now in zip(given, found, strict=True)]
     withdrawn = frozenset(each.named.patient for each in given if each.own.patient in excluded)
     return Placement(_new_parts(given, withdrawn, job, ()), patients)
+
+
+def _check_recognised(cases: Sequence[GivenCase], declarations: Declarations, job: Job) -> None:
+    """Refuse a program's cases if some are not recognised, and may be those that the hospital holds out."""
+    unknown = [case for case in cases if case.declared is None]
+    recognised = {case.declared.patient for case in cases if case.declared}
+    # A program that lists the hospital's files may add other files, such as unlabelled scans.
+    are_further_files = bool(recognised) and all(case.own.files for case in unknown)
+    if not unknown or are_further_files:
+        return
+    if declarations.held_out_patients(is_external=is_external(job)) - recognised:
+        raise RefusedError(
+            Reason.DATASET_UNREADABLE,
+            "federation.split() got cases that are not recognised, so it cannot leave out those that the hospital "
+            "holds out for tests or has set aside",
+            "use federation.cases(), or list the cases by their files",
+        )
 
 
 def _warn_of_unknown(cases: Sequence[GivenCase], declarations: Declarations) -> None:

@@ -131,6 +131,7 @@ def _declared(found: DeclaredCase, data: Data) -> Declared:
     exclusions = [Exclusion.OPTED_OUT, Exclusion.SET_ASIDE]
     if data.is_unlabelled:
         exclusions.append(Exclusion.NO_PATIENT)
+    is_unlabelled_test = found.exclusion is Exclusion.TEST_SCAN  # as in the Decathlon; nothing can be learnt from it
     return Declared(
         name=case.name,
         patient=found.patient,
@@ -138,6 +139,7 @@ def _declared(found: DeclaredCase, data: Data) -> Declared:
         part=None if found.split is None else cast("Part", found.split or "unused"),
         is_excluded=found.exclusion in exclusions,
         may_have_opted_out=found.may_have_opted_out,
+        is_held_out=found.exclusion is Exclusion.SET_ASIDE or (found.split in ("test", "") and not is_unlabelled_test),
         files=case.files,
         aliases=tuple(filter(None, (case.patient, case.table_patient, *case.aliases))),
         scans=case.image_files,

@@ -37,6 +37,7 @@ from torch.optim.lr_scheduler import LRScheduler, ReduceLROnPlateau
 
 import fedward
 from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
+from fedward.splits import is_external
 from fedward_imaging.training.bundle_parts import as_one, components, engine_keys, network_keys
 from fedward_imaging.training.device import prepare_device
 from fedward_node.trainer.programs.bundle_cases import CaseLists
@@ -76,6 +77,9 @@ def main() -> None:
     federation = fedward.connect(network, training_cases=cases, validation_cases=_cases(evaluator) if evaluator else 0)
     rounds = Rounds(bundle, network)
     for task in federation:
+        has_begun = task.round > 1 and not task._joins_late and not is_external(job)
+        if bundle.refusal and not has_begun:
+            raise bundle.refusal
         task.load(network)
         metrics = evaluate(evaluator, task) if federation.validation_cases and task.evaluates else {}
         if task.trains and not task.stopped:
@@ -96,10 +100,12 @@ class Bundle:
     Attributes:
         trainer: the bundle's Ignite engine for training.
         evaluator: the bundle's engine for validation; None if it has none.
+        refusal: why this site cannot begin to use the bundle; a job that has begun goes on.
     """
 
     trainer: Any
     evaluator: Any = None
+    refusal: RefusedError | None = None
 
     def __init__(self, files: Mapping[str, str], folder: Path) -> None:
         self.folder = folder.absolute()
@@ -227,7 +233,7 @@ class Bundle:
             if self._evaluator:
                 self.evaluator = self.config.get_parsed_content(self._evaluator)
             if job is not None:
-                lists.check_engines(filter(None, (self.trainer, self.evaluator)), job)
+                self.refusal = lists.check_engines(filter(None, (self.trainer, self.evaluator)), job)
         except Exception as error:
             raise self._explained(error, has_data=True) from error
 

@@ -24,6 +24,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 _FOUND = "fedward_found_"
 _USED = "fedward_used_"
 
+_SHOW_FILES = "give its datasets their lists of files as the argument data, so that Fedward can remove these cases"
 _log = logging.getLogger(__name__)
 
 
@@ -87,17 +88,20 @@ class CaseLists:
         for part in self._keys:
             self._config.ref_resolver.resolved_content[_USED + part] = used[part]
 
-    def check_engines(self, engines: Iterable[Any], job: Job) -> None:
+    def check_engines(self, engines: Iterable[Any], job: Job) -> RefusedError | None:
         """Refuse a bundle whose data loaders contain cases that the hospital has excluded or reserved for tests.
 
         This check is needed only if `follow_declarations` could not replace the bundle's lists of cases.
+
+        Returns:
+            The refusal of a job that has not begun here, if the loaders do not show whether they have such a case.
 
         Raises:
             RefusedError: DATASET_UNREADABLE if a dataset has a case that the hospital holds out.
         """
         declarations = self._not_applied
         if declarations is None or not declarations.restricts_cases():
-            return
+            return None
         loaders = [getattr(engine, "data_loader", None) for engine in engines]
         cases = [case for loader in loaders for case in _cases_in(getattr(loader, "dataset", None))]
         found = [declarations.find(case) for case in cases]
@@ -106,10 +110,15 @@ class CaseLists:
             raise RefusedError(
                 Reason.DATASET_UNREADABLE,
                 "the bundle would use cases that the hospital holds out for tests or has set aside",
-                "give its datasets their lists of files as the argument data, so that Fedward can remove these cases",
+                _SHOW_FILES,
             )
-        if not all(found):
-            _log.warning("the bundle does not show its files, so the hospital's split and setAside may not hold")
+        if all(found):
+            return None
+        _log.warning("the bundle does not show its files, so the hospital's split and setAside may not hold")
+        if not declarations.held_out_patients(is_external=is_external(job)):
+            return None
+        cause = "the bundle does not show its files, so it may use cases that the hospital holds out or has set aside"
+        return RefusedError(Reason.DATASET_UNREADABLE, cause, _SHOW_FILES)
 
 
 def _cases_in(dataset: Any) -> list[Any]:

@@ -26,8 +26,14 @@ def federation_at(root, **fields):
     return federation
 
 
-def bundle_lists(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", held_out=4, *, has_lists=True):
-    """Return the training and the validation cases of a bundle that holds out its last ones.
+def bundle_lists(root, *arguments, **options):
+    """Return the training and the validation cases of `open_bundle`."""
+    bundle = open_bundle(root, *arguments, **options)
+    return [[case["image"] for case in each.data_loader.dataset.data] for each in (bundle.trainer, bundle.evaluator)]
+
+
+def open_bundle(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", held_out=4, *, has_lists=True):
+    """Open a bundle that holds out its last cases.
 
     Without `has_lists`, the configuration does not show the training list, as with `DecathlonDataset`.
     """
@@ -55,4 +61,4 @@ def bundle_lists(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", hel
         patch.setattr(sys, "path", [*sys.path])
         bundle = Bundle({"train.json": json.dumps(config)}, root.parent / "bundle")
         bundle.open(root, 1, job_at(root, test_fraction=None))
-    return [[case["image"] for case in each.data_loader.dataset.data] for each in (bundle.trainer, bundle.evaluator)]
+    return bundle

@@ -5,11 +5,12 @@ import json
 import os
 import pickle
 import shutil
+from contextlib import nullcontext
 
 import numpy as np
 import pytest
 from PIL import Image
-from tests.unit.node.trainer.own_programs import bundle_lists, federation_at
+from tests.unit.node.trainer.own_programs import bundle_lists, federation_at, open_bundle
 
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery
@@ -302,16 +303,46 @@ def test_a_listed_test_patient_who_trained_an_ancestor_is_left_out_of_a_new_coho
     assert names_in(WAYS[way](data)) == before | {"training": NAMES[3:8]}
 
 
-@pytest.mark.parametrize(("has_split", "aside"), [(True, []), (False, ["scan102"]), (False, [])])
-def test_positions_get_a_warning_if_the_hospital_holds_cases_out(data, caplog, has_split, aside):
+@pytest.mark.parametrize(
+    ("lists", "aside", "is_refused"),
+    [(LISTED, [], True), (None, ["scan102"], True), ({"training": NAMES[:10], "validation": NAMES[10:]}, [], False)],
+)
+def test_positions_stop_the_site_if_the_hospital_holds_cases_out(data, lists, aside, is_refused):
     (data / "opt-out.txt").unlink()
-    if not has_split:
-        (data / "split.json").unlink()
+    (data / "split.json").unlink()
+    if lists:
+        (data / "split.json").write_text(json.dumps(lists))
     describe(data, setAside=aside)
-    WAYS["paths"](data)
-    assert "setAside" not in caplog.text
-    federation_at(data).split(range(16), range(16))
-    assert ("setAside" in caplog.text) == bool(has_split or aside)
+    with pytest.raises(RefusedError, match="by their files") if is_refused else nullcontext():
+        federation_at(data).split(range(16), range(16))
+
+
+@pytest.mark.torch
+def test_a_bundle_that_hides_its_files_may_begin_only_if_the_hospital_holds_nothing_out(data):
+    (data / "opt-out.txt").unlink()
+    assert "does not show its files" in open_bundle(data, "range(16)").refusal.cause
+
+    (data / "split.json").unlink()
+    describe(data, setAside=[])
+    assert open_bundle(data, "range(16)").refusal is None
+
+
+def test_a_program_may_add_further_files_to_the_hospitals_training_cases(data):
+    (data / "opt-out.txt").unlink()
+    (data / "extra.npy").touch()
+    cases = [*files(data)[4:14], data / "extra.npy"]
+    split = federation_at(data, test_fraction=None).split(cases, [case.stem for case in cases])
+    assert {*split.training, *split.validation} == set(cases)
+
+
+def test_a_job_that_has_begun_with_positions_keeps_its_split(data, cohort):
+    for name in ("opt-out.txt", "split.json"):
+        (data / name).unlink()
+    describe(data, setAside=[])
+    first = federation_at(data).split(range(16), range(16))
+    cohort.found.replace(cohort.fixed)
+    describe(data)
+    assert federation_at(data).split(range(16), range(16)) == first
 
 
 def test_positions_stop_the_site_unless_they_come_with_the_hospitals_patients(data):
