@@ -78,6 +78,8 @@ REFUSED = {
     ("secure", "clipping"): "remove secure, or use FedAvg",
     ("small", "policy"): "add patients, or remove west from the job",
     ("head", "fedadam"): "use FedAvg",
+    ("head", "initial"): "or remove model.initial",
+    ("head", "noise"): "protect the patients with training.differentialPrivacy",
     ("head", "fedprox"): "remove it, or fine-tune",
     ("head", "local"): "set model.network.name to MobileNetV3",
     ("finetuned", "private"): "set model.network.name to DINOv2",
