@@ -25,7 +25,7 @@ def main():
     checkpoint = {
         "network_weights": load_file(run / "model.safetensors"),
         "trainer_name": TRAINER,
-        "init_args": {"configuration": CONFIGURATION},
+        "init_args": {"configuration": CONFIGURATION, "plans": plans, "dataset_json": trained_with["DESCRIPTION"]},
         # nnU-Net's default trainer mirrors along every axis.
         "inference_allowed_mirroring_axes": tuple(range(len(plans["configurations"][CONFIGURATION]["patch_size"]))),
     }

@@ -1,4 +1,6 @@
 # Lets nnU-Net plan the network from one site's data, for all sites: writes plans.py beside this file. See train.py.
+#
+# To continue from a checkpoint of nnU-Net, name that file instead of the data. Its weights suit only its own plans.
 
 import json
 import os
@@ -35,15 +37,30 @@ def prepare(data, folder):
     return description
 
 
-def main():
+def plan_anew(data):
     with tempfile.TemporaryDirectory() as name:
-        description = prepare(Path(sys.argv[1]), Path(name))
+        description = prepare(data, Path(name))
         from nnunetv2.experiment_planning.plan_and_preprocess_api import extract_fingerprints, plan_experiments
 
         extract_fingerprints([1], num_processes=2)
         plan_experiments([1])
-        plans = json.loads(Path(name, "preprocessed", NAME, "nnUNetPlans.json").read_text())
-    del description["dataset"]  # names of cases do not leave the site
+        return json.loads(Path(name, "preprocessed", NAME, "nnUNetPlans.json").read_text()), description
+
+
+def read_plans(checkpoint):
+    """Return the plans and the description with which a checkpoint was trained. Loading it can run its code."""
+    import torch
+
+    arguments = torch.load(checkpoint, map_location="cpu", weights_only=False)["init_args"]
+    if arguments["configuration"] != CONFIGURATION:
+        sys.exit(f"set CONFIGURATION in plan.py to {arguments['configuration']}, as in the checkpoint")
+    return arguments["plans"] | {"dataset_name": NAME, "plans_name": "nnUNetPlans"}, arguments["dataset_json"]
+
+
+def main():
+    source = Path(sys.argv[1])
+    plans, description = read_plans(source) if source.is_file() else plan_anew(source)
+    description.pop("dataset", None)  # names of cases do not leave the site
     text = f"PLANS = {plans!r}\nDESCRIPTION = {description!r}\n"
     Path(__file__).with_name("plans.py").write_text(text)
 

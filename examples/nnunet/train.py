@@ -6,6 +6,8 @@
 #   fedward run examples/nnunet/train.py --site north=data/volumes/north --site south=data/volumes/south \
 #     --set training.localSteps=250 --set evaluation.metric=dice --out out/nnunet
 #
+# To continue from a checkpoint, give it to plan.py instead of the data, and add --set model.initial.file=CHECKPOINT.
+#
 # Then predict with nnU-Net alone. It takes scans that are named like case_0000.nii.gz.
 #
 #   python examples/nnunet/export.py out/nnunet out/nnunet-results
@@ -41,6 +43,8 @@ def build_network():
 def build_trainer(data, folder):
     """Preprocess the site's data by the common plans, and return nnU-Net's trainer for them."""
     description = prepare(data, folder)
+    if description["labels"] != DESCRIPTION["labels"]:
+        raise ValueError(f"the plans are for the labels {DESCRIPTION['labels']}; name and number the site's alike")
     (folder / "preprocessed" / NAME / "nnUNetPlans.json").write_text(json.dumps(PLANS))
     preprocess([1], configurations=[CONFIGURATION], num_processes=[2])
     device = torch.device("cuda" if torch.cuda.is_available() else "cpu")

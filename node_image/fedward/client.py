@@ -18,6 +18,7 @@ from typing import Any
 
 from fedward import standalone_settings, working_folder
 from fedward.cases import Case
+from fedward.checkpoint_names import check_order
 from fedward.exchange import tensor_settings
 from fedward.initial import find_unexchanged, load_initial
 from fedward.job_file import Job, job
@@ -76,6 +77,7 @@ def _first_model(model: Model, current: Job) -> tuple[Arrays, list[str]]:
     The second result names the tensors that were not taken from `model.initial`.
     """
     left_out = load_initial(model, current.weights, current.plan) if current.weights else []
+    check_order(current, keeps_outputs=not left_out)
     first = arrays_of(model)
     check_first(first, current.plan["model"]["local"], current.plan["model"].get("trainable", ()))
     added = map(glob.escape, missed_batch_norms(first, tensor_settings(current)))

@@ -12,6 +12,7 @@ from typing import Any
 
 from fedward import standalone_settings
 from fedward.job_state import VARIABLE
+from fedward_protocol.initial_names import number_by_outputs
 from fedward_protocol.plan import Data
 
 
@@ -55,14 +56,16 @@ class Job:
     def labels(self) -> dict[str, int]:
         """The regions to segment in alphabetical order, numbered from 1 unless the job has `data.labelValues`.
 
-        A job with targets, or without labels, has none.
+        With `training.initialOutputs`, they have the order and the numbers of those outputs. A job with targets, or
+        without labels, has none.
         """
         data = Data.model_validate(self._data())
         if self.classes or data.is_unlabelled:
             return {}
         if data.label_values:
             values = {label.region: label.value for label in data.label_values}
-            return {name: values.get(name, 0) for name in data.region_names}
+            names = number_by_outputs(data.region_names, self.plan.get("training", {}).get("initialOutputs") or ())
+            return {name: values.get(name, 0) for name in names}
         return {name: number for number, name in enumerate(data.region_names, start=1)}
 
     @property

@@ -68,6 +68,16 @@ def read_integers(path: Path) -> dict[str, NDArray[Any]]:
     }
 
 
+def read_nnunet_description(path: Path) -> Mapping[str, Any]:
+    """Return the dataset.json with which nnU-Net has trained a checkpoint; it is empty for any other file."""
+    if not _is_pytorch(path):
+        return {}
+    found = _load_checkpoint(path)
+    for key in ("init_args", "dataset_json"):
+        found = found.get(key) if isinstance(found, Mapping) else None
+    return found if isinstance(found, Mapping) else {}
+
+
 def _load_safetensors(path: Path) -> list[tuple[str, dict[str, Any]]]:
     import safetensors  # a researcher's own image needs it only for other element types
 
@@ -124,12 +134,15 @@ def _read_pytorch(path: Path) -> dict[str, Values]:
 def _load_pytorch(path: Path) -> dict[str, Any]:
     import torch
 
+    return {str(name): value for name, value in _state_dict(_load_checkpoint(path)).items() if torch.is_tensor(value)}
+
+
+def _load_checkpoint(path: Path) -> object:
     try:
-        saved = _unpickle(path)
+        return _unpickle(path)
     except Exception as error:  # a damaged pickle raises almost any type
         detail = f"model.initial is damaged, or contains objects that could run code when loaded; {_SAVE_AGAIN}"
         raise RefusedError(Reason.MALFORMED, detail) from error
-    return {str(name): value for name, value in _state_dict(saved).items() if torch.is_tensor(value)}
 
 
 def _unpickle(path: Path) -> object:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Sequence
 
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.plan import Plan
 
 BACKGROUND = "background"
@@ -22,6 +24,16 @@ def match_names(own: Sequence[str], earlier: Sequence[str], spelling: Callable[[
         else:
             positions.append(unmatched.pop(spelling(name), None))
     return positions
+
+
+def number_by_outputs(regions: Sequence[str], outputs: Sequence[str]) -> dict[str, int]:
+    """Number and order the regions by their place among the `outputs` of `model.initial`. New ones follow."""
+    foreground = [name for name in outputs if label_name(name) != BACKGROUND]
+    following = itertools.count(len(foreground))
+    numbers = {}
+    for region, position in zip(regions, match_names(regions, foreground, label_name), strict=True):
+        numbers[region] = 1 + (next(following) if position is None else position)
+    return dict(sorted(numbers.items(), key=lambda pair: pair[1]))
 
 
 def has_unnamed_regions(plan: Plan) -> bool:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -209,8 +210,34 @@ def _configured_program(job: JobFile, given: dict[str, Any], found: SiteData) ->
         chosen = configure_program(found.statistics, _planned_fields(job.job))
     except ConfigurationError as error:
         raise InputError(f"{job.path}: {error}") from error
-    recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in chosen.choices)
-    return _completed(job, Configuration(given=given, spec=chosen.spec, choices=recorded), found)
+    choices = {each.field: Choice(field=each.field, value=each.value, reason=each.reason) for each in chosen.choices}
+    spec = deepcopy(chosen.spec)
+    for field, value in _order_of_checkpoint(job, spec["data"]).items():
+        section, name = field.split(".")
+        if name not in given.get(section, {}):
+            spec.setdefault(section, {})[name] = value
+            choices[field] = Choice(field=field, value=value, reason="in the order that model.initial names")
+    return _completed(job, Configuration(given=given, spec=spec, choices=tuple(choices.values())), found)
+
+
+def _order_of_checkpoint(job: JobFile, data: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return the fields that give a program the labels and channels of `data` as an nnU-Net checkpoint has them."""
+    if job.weights is None or not data.get("regions"):
+        return {}
+    from fedward.checkpoint_names import CheckpointNames
+
+    try:
+        names = CheckpointNames.read(job.weights)
+    except (RefusedError, ModuleNotFoundError):  # creating the first model reports that
+        return {}
+    fields = {}
+    regions = sorted(data["regions"])
+    # With another number of labels, a program usually builds new output layers.
+    if len(regions) == len(names.labels) and (outputs := names.outputs_for(regions)):
+        fields["training.initialOutputs"] = outputs
+    if (channels := names.order_of(data["modalities"])) != data["modalities"]:
+        fields["data.modalities"] = channels
+    return fields
 
 
 def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) -> bool:

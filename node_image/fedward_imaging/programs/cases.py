@@ -79,6 +79,7 @@ def _read(selection: Selection, numbers: dict[str, int], listed: Listed[bool]) -
     codes, table = region_codes(scan.legend, selection.data, may_list=False)
     labels = table.astype(np.int8)
     labels[(table > 1) | np.array(undrawn_regions(folder.home_of(listed.case), selection.data))] = UNKNOWN
+    labels = labels[:, [selection.data.region_names.index(name) for name in numbers]]
     parts = np.ascontiguousarray(codes[scan.labels])
     sizes = np.bincount(parts.ravel(), minlength=len(labels)) @ (labels == 1)
     return Scan(image, scan.affine, parts, _painted(labels, sizes, numbers, selection.data), labels)

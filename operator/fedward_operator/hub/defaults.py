@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_protocol.plan import Training, metric_name
+from fedward_protocol.initial_names import number_by_outputs
+from fedward_protocol.plan import Data, LabelValue, Training, metric_name
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization
 from fedward_protocol.scores.known_metrics import Direction, direction_of, needs_direction
 
@@ -45,3 +46,13 @@ def _has_coarse_profile(spec: FederatedJobSpec) -> bool:
 
 def _has_direction(spec: FederatedJobSpec) -> bool:
     return "direction" in spec.evaluation.model_fields_set
+
+
+def data_of(spec: FederatedJobSpec) -> Data:
+    """Return a job's `data` section, in which a program's labels have the numbers of `training.initialOutputs`."""
+    outputs = spec.training.initial_outputs
+    if not (spec.model.script and outputs) or spec.data.label_values or spec.data.targets or spec.data.is_unlabelled:
+        return spec.data
+    numbers = number_by_outputs(spec.data.region_names, outputs)
+    values = tuple(LabelValue(region=region, value=value) for region, value in numbers.items())
+    return spec.data.model_copy(update={"label_values": values})

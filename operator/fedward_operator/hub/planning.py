@@ -13,12 +13,12 @@ from pydantic import ValidationError
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import Capabilities
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, masking, task_rules
-from fedward_operator.hub.defaults import direction_for, training_of
+from fedward_operator.hub.defaults import data_of, direction_for, training_of
 from fedward_operator.hub.split_choice import choose_split
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
@@ -249,6 +249,10 @@ def _check_capabilities(spec: FederatedJobSpec, capabilities: Capabilities) -> N
     findings = []
     for field, text in capabilities.conflicts(given_fields(spec)):
         findings.append(FieldError(("spec", *field.split(".")), text))
+    obstacle = capabilities.obstacle_to(Capability.ORDERED_LABELS)
+    if spec.model.script and spec.training.initial_outputs and obstacle and obstacle.is_certain:
+        text = f"the job has {Capability.ORDERED_LABELS.value.subject}, but {obstacle}"
+        findings.append(FieldError(("spec", "training", "initialOutputs"), text))
     if findings:
         raise UnresolvableError(*findings)
 
@@ -324,7 +328,7 @@ def resolve(
         sites=names,
         seed=spec.seed,
         model=_build_model(spec, code or {}, weights),
-        data=spec.data,
+        data=data_of(spec),
         training=masking.without_default_cap(training_of(spec), aggregation, trainers),
         rounds=Rounds(
             count=rounds.count,

@@ -40,6 +40,7 @@ class Capability(Enum):
     after each release, because the next hub gives no job to a site that lacks them.
     """
 
+    ORDERED_LABELS = Requirement(Release(0, 13), "a program whose labels follow model.initial")
     EXACT_MASKING = Requirement(Release(0, 13), "secure aggregation that gives the plain mean")
 
 

@@ -331,7 +331,8 @@ class Training(Frozen):
                 min_length=1,
                 max_length=MOST_REGIONS + 1,
                 description="What each output of model.initial stands for, in its order and with this job's names; "
-                "the regions that both have keep their weights. It is filled in for a model of the built-in task",
+                "the regions that both have keep their weights, and a program gets its labels in this order. It is "
+                "filled in for a model of the built-in task, and locally for an nnU-Net checkpoint",
             ),
             AppliesTo(SEGMENTATION, bundles=False),
         ]

@@ -778,8 +778,9 @@ spec:
                   initialOutputs:
                     type: array
                     description: 'What each output of model.initial stands for, in its order and with this job''s names; the
-                      regions that both have keep their weights. It is filled in for a model of the built-in task. Task: segmentation.
-                      Your own MONAI bundle ignores it'
+                      regions that both have keep their weights, and a program gets its labels in this order. It is filled
+                      in for a model of the built-in task, and locally for an nnU-Net checkpoint. Task: segmentation. Your
+                      own MONAI bundle ignores it'
                     minItems: 1
                     maxItems: 513
                     items:
