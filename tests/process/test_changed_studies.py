@@ -172,6 +172,7 @@ def test_a_comparison_is_trained_again_for_other_data_but_not_after_a_move(tmp_p
     assert Path("runs/comparison/scores.csv").read_text() == scores
 
     Site(seed=1, margin=1.5).write(Path("all"))
+    assert "before that dataset changed" in fedward(*command, "--out=runs/comparison", code=2)
     fedward(*command)
     assert Path("runs/comparison-2/scores.csv").read_text() != scores
 

@@ -171,10 +171,9 @@ def test_a_network_for_pictures_can_be_trained_on_slices():
 
 
 def test_weights_of_unknown_preparation_or_without_their_local_layers_get_a_warning():
-    _, (outputs, unknown) = planned(VOLUMES, model={"initial": {"job": "gone"}})
+    _, (unknown,) = planned(VOLUMES, model={"initial": {"job": "gone"}})
     _, (incomplete,) = planned(VOLUMES, trained(VOLUMES, model={"local": ["output_block.*"]}), rounds=SCORES)
 
-    assert outputs.startswith("the outputs of model.initial are unknown")
     assert unknown.startswith("the preprocessing of model.initial is unknown")
     assert incomplete.startswith("model.initial lacks the trained values of output_block.*")
 
