@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,6 +15,7 @@ from fedward_imaging.segmentation.training import train
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.layers import repair_variances
 from fedward_node.gateway.updates import filters
+from fedward_protocol.healthy_sites import limit_weights
 from fedward_protocol.plan import FedAvgM, NormClip, Plan, seed_of
 from fedward_protocol.tensors import TensorFile, Values, write_tensors
 from fedward_server.aggregation import Update, aggregate, initial_moments
@@ -71,13 +72,23 @@ def start(plan: Plan, folder: Path) -> torch.nn.Module:
 
 
 def train_round(
-    network: torch.nn.Module, plan: Plan, sites: Mapping[str, Sequence[Item]], number: int, source: Path, out: Path
+    network: torch.nn.Module,
+    plan: Plan,
+    sites: Mapping[str, Sequence[Item]],
+    number: int,
+    source: Path,
+    out: Path,
+    healthy: Collection[str] = (),
 ) -> None:
-    """Train the model in the folder `source` for one round at these sites, and write the next model into `out`."""
+    """Train the model in the folder `source` for one round at these sites, and write the next model into `out`.
+
+    `healthy` names the sites that have announced that they have no findings.
+    """
     model = TensorFile(source / "model")
     before = model.tensors()
     rule, training, rounds = plan.aggregation, plan.training, plan.rounds.count
     rate = training.optimizer.rate(number, rounds)
+    weights = limit_weights({site: rule.weight_of(len(cases)) for site, cases in sites.items()}, healthy)
     updates = []
     for site, cases in sites.items():
         _load(network, before)
@@ -89,7 +100,7 @@ def train_round(
         for clip in plan.privacy.filters:
             assert isinstance(clip, NormClip)
             filters.norm_clip(clip, sent, None)
-        updates.append(Update(site, sent, rule.weight_of(len(cases))))
+        updates.append(Update(site, sent, weights[site]))
     moments = [f"moment-{place}" for place, _ in enumerate(initial_moments(rule))]
     earlier = [TensorFile(source / name) for name in moments if number > 1]
     current = rule.in_round(number, rounds) if isinstance(rule, FedAvgM) else rule

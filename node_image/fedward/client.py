@@ -27,7 +27,10 @@ from fedward.splits import Split, T, by_part, has_test, identifiers, is_external
 from fedward.standalone import Standalone
 from fedward.task import Task
 from fedward.tensor_roles import write_roles
+from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.healthy_sites import weighs_by_findings
 from fedward_protocol.normalisation import fedbn_header, missed_batch_norms
+from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout, digest_tensors, write_tensors
 from fedward_protocol.tied_tensors import header_with_aliases
@@ -112,6 +115,26 @@ def _first_header(model: Model, first: Arrays, current: Job, unexchanged: Unexch
     return header | fedbn_header(missed_batch_norms(first, tensor_settings(current)))
 
 
+def _traits_of_masks(current: Job) -> tuple[str, ...]:
+    """Return the trait of a site without findings, for a program that reads its masks by itself."""
+    plan = Plan.model_validate(current.plan)
+    if plan.model.is_built_in or not weighs_by_findings(plan):
+        return ()
+    # A program also runs without the libraries that read scans.
+    with suppress(ModuleNotFoundError, RefusedError):
+        from fedward_imaging.datasets.files import walk
+        from fedward_imaging.io.formats import ending_of
+
+        files, _ = walk(current.folders[0])
+        if not any(ending_of(file.name) for file in files):
+            return ()  # and saves half a second of imports
+        from fedward_imaging.programs.findings import has_no_findings
+
+        if all(has_no_findings(root, plan.data, current.min_cases) for root in current.folders):
+            return (Trait.NO_FINDINGS.value,)
+    return ()
+
+
 class Federation:
     """The federated job, seen from one site. Iterate over it to receive its tasks.
 
@@ -124,6 +147,7 @@ class Federation:
         skipped_cases: cases left out because they could not be read.
         set_aside_cases: cases that a person at the hospital has left out.
         traits: codes that qualify this site's scores in the report: `PatientsUndeclared` and `SlicesUndrawn`.
+            Fedward adds `NoFindings` if no mask has a finding, which lowers the site's weight.
         test_cases: cases kept out of training and validation. A job with `data.testFraction` needs it.
     """
 
@@ -243,6 +267,9 @@ class Federation:
             task._end()
 
     def _connect(self) -> None:
+        # `cases` and the built-in tasks have looked at the masks already.
+        if self._is_main and self._read_column is None:
+            self.traits += _traits_of_masks(self._job)
         self._socket.connect(self._job.socket or "")
         self._is_connected = True
         cases = {

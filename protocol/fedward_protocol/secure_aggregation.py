@@ -48,6 +48,8 @@ MAX_REPEATS = 2
 """How often a round's masking may begin again. One repeat is enough, unless a trainer has lost its update meanwhile."""
 WIDENING_STEP = 4
 """A site asks for a wider range in multiples of this many bits, so that the hub learns only an order of magnitude."""
+SHARE_NBYTES = 66
+"""The length of one share of a secret."""
 WEIGHT_NBYTES = 32
 """The length of a masked weight. Any real sum leaves its upper half empty, which shows that the masks cancel out."""
 
@@ -110,7 +112,7 @@ def split(secret: bytes, threshold: int, count: int) -> list[bytes]:
     """Split 32 bytes into `count` shares, any `threshold` of which restore them (Shamir, 1979)."""
     coefficients = [int.from_bytes(secret), *(secrets.randbelow(_PRIME) for _ in range(threshold - 1))]
     values = (sum(c * pow(x, power, _PRIME) for power, c in enumerate(coefficients)) for x in range(1, count + 1))
-    return [(value % _PRIME).to_bytes(66) for value in values]
+    return [(value % _PRIME).to_bytes(SHARE_NBYTES) for value in values]
 
 
 def combine(shares: Mapping[int, bytes]) -> bytes:
@@ -235,9 +237,13 @@ class FixedPoint:
     Args:
         layout: The layout of an update. Its order does not depend on the file that the hub sends as the model.
         ranges: For each tensor the exponent e, such that a site with the reference weight has the range ±2^e.
+        weight_factor: Lowers the weight of a site without findings, in the adaptive encoding.
     """
 
-    def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int], *, is_adaptive: bool) -> None:
+    def __init__(
+        self, plan: Plan, layout: Layout, ranges: Sequence[int], *, is_adaptive: bool, weight_factor: float = 1.0
+    ) -> None:
+        self._weight_factor = weight_factor
         self._layout = layout
         self._sites = len(plan.training_sites)
         self._rule = plan.aggregation
@@ -282,7 +288,7 @@ class FixedPoint:
         return missing
 
     def _factor(self, name: str, samples: int) -> float:
-        return self._rule.weight_of(samples) / self._reference_weight / self._units[name]
+        return self._rule.weight_of(samples) * self._weight_factor / self._reference_weight / self._units[name]
 
     def encode(self, name: str, values: Values, samples: int) -> Words:
         """Encode a block of the tensor `name` as fixed-point integers, times the weight of the site's `samples`.

@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 
 from fedward_protocol.encodings.updates import Without, open_update, unshared_tensors
 from fedward_protocol.files import FileDigest
+from fedward_protocol.healthy_sites import limit_weights
 from fedward_protocol.normalisation import add_step, is_statistic, norm_of, weight_names
 from fedward_protocol.plan import (
     Aggregation,
@@ -397,6 +398,8 @@ def aggregate_round(
     else:
         accepted = [(update, path) for update, path in arrived if update.site not in refused]
         updates = [_open_weighted(update, path, model.layout, plan) for update, path in accepted]
+        weights = limit_weights({update.site: update.weight for update in updates}, state.sites_without_findings)
+        updates = [replace(update, weight=weights[update.site]) for update in updates]
     # Whatever a site has sent for these must not change the model.
     unshared = unshared_tensors(model.layout, plan.model)
     updates = [replace(update, values=Without(update.values, unshared)) for update in updates]

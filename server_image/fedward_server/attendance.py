@@ -7,7 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from functools import partial
 
-from fedward_protocol.datasets.traits import GATEWAY_TRAITS, known_traits
+from fedward_protocol.datasets.traits import GATEWAY_TRAITS, Trait, known_traits
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, peer_issued_at, to_message
 from fedward_protocol.scores.summaries import Summaries
@@ -176,7 +176,7 @@ def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined |
     )
     site = state.sites[hello.site]
     has_counts = any((cases.training, cases.validation, cases.skipped, cases.set_aside))
-    has_read_data = has_counts or bool(set(cases.traits) - GATEWAY_TRAITS)
+    has_read_data = has_counts or bool(set(cases.traits) - GATEWAY_TRAITS - {Trait.NO_FINDINGS})
     if site.cases is not None and not has_read_data:
         # A trainer that connects only to report its failure has counted nothing.
         traits = known_traits({*site.cases.traits, *cases.traits})

@@ -18,6 +18,10 @@ _MIN_REOPENED_S = 1800.0
 """The least time for a test that is made up. Its trainer must first start and read its data again."""
 _EXCUSED = float("-inf")
 """The time since which an excused site counts as away, so that every grace period for it is over."""
+_NOTHING_TO_LEARN = (
+    "no mask at any training site has a finding, so there is nothing to learn; add a training site with findings, or "
+    "set data.format to unlabelled if the program does not learn from masks"
+)
 _NOTHING_SCORED = (
     "no site released a score: no case has the model's labels or classes, all patients have trained the model, or "
     "the sites' policies withhold the scores (minCases); check the datasets with `fedward data check`"
@@ -255,6 +259,8 @@ def _decide_phase(
     state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
 ) -> Record | Wait:
     """Decide whether the job's current phase is over."""
+    if state.sites_without_findings.issuperset(state.plan.training_sites) and not state.plan.only_tests:
+        return Record(events.JobFailed(at=now, reason=Reason.LABEL_CONVENTION, message=_NOTHING_TO_LEARN))
     if state.phase is Phase.WAITING:
         return _decide_start(state, away, advanced, now)
     if state.plan.only_tests:

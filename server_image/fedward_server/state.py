@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from fedward_protocol.classifier import given_thresholds
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.label_check.verdicts import LabelJudgement, after_absence
 from fedward_protocol.members import Members
@@ -348,6 +349,13 @@ class JobState:
     def renews_masks(self) -> bool:
         """Whether the open round's masked updates are void, and the new masks are not agreed yet."""
         return self.masking is not None and self.masking.renews_masks
+
+    @property
+    def sites_without_findings(self) -> frozenset[str]:
+        """The sites that have announced that their masks show no finding."""
+        return frozenset(
+            name for name, site in self.sites.items() if site.cases and Trait.NO_FINDINGS in site.cases.traits
+        )
 
     @property
     def failed_sites(self) -> Mapping[str, float]:

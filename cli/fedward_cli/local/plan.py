@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 from fedward import forkserver, tensor_roles
-from fedward_autoconfig.segmentation.healthy_cohorts import drift_warnings, label_counts
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.duration import estimated_duration, estimated_phases, shorter_run
 from fedward_cli.jobs.findings import SiteData, in_full
@@ -176,12 +175,10 @@ def caveats(job: JobFile) -> Iterator[str]:
 
 
 def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Iterator[str]:
-    """Yield warnings if differential privacy or a healthy site would keep the model from learning much.
+    """Yield a warning if differential privacy would keep the model from learning much.
 
     `found` holds the sites' statistics. If it is None, they are computed when they are needed.
     """
-    if found:
-        yield from drift_warnings(plan, {site: label_counts(own) for site, own in found.statistics.items()})
     if not can_be_estimated(plan):
         return
     statistics = (found or survey_sites(job, lambda _: None)).before_split(plan.data.test_share)

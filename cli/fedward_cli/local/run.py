@@ -22,7 +22,6 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import gpu_shortage, gpu_warning
 from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
 from fedward_cli.jobs.site_data import (
-    drift_warnings_of_program,
     near_copies_of_program,
     opt_out_findings,
     survey_for_evaluation,
@@ -125,7 +124,6 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
                 _review_declarations(folder, job, view.say, is_complete=before is not None)
                 if found is None and has_work and attempt.plan.rounds.count:
                     found = SiteData(near_copies=near_copies_of_program(job))
-                cautions = _review_masks(job, attempt.plan, view.say) if has_work else []
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)
@@ -167,14 +165,6 @@ def _review_declarations(folder: Folder, job: JobFile, say: Callable[[str], None
         say(f"warning: {finding}")
     if not is_complete and (findings or (folder.out / WARNINGS).exists()):
         write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
-
-
-def _review_masks(job: JobFile, plan: Plan, say: Callable[[str], None]) -> list[str]:
-    """Show and return the warnings about sites whose masks may keep a program or a bundle from learning."""
-    cautions = drift_warnings_of_program(job, plan)
-    for warning in cautions:
-        say(f"warning: {warning}")
-    return cautions
 
 
 def _completed_before(folder: Folder) -> Result | None:

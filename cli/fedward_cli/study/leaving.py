@@ -214,9 +214,24 @@ def _traits(account: Account) -> Iterator[Leaving]:
         "not needed, as this is not patient data",
         ("traits",),
     )
+    if allowance.states_no_findings:
+        yield from _no_findings(account)
     if allowance.states_small_test(account.plan):
         what = f"Whether you have fewer than {allowance.min_cases} test patients"
         yield Leaving(what, "at each connection", "only yes or no, without their number", ("traits",))
+
+
+def _no_findings(account: Account) -> Iterator[Leaving]:
+    allowance = account.allowance
+    protection = "only yes or no; a yes shows it of each of your patients"
+    if allowance.min_cases > 1:
+        protection += f", and needs {allowance.min_cases} training patients"
+    what = "Whether none of your masks has a finding, which lowers your weight"
+    yield Leaving(what, "at each connection", protection, ("traits",))
+    if allowance.is_masked:
+        what = "If a hospital has no findings: your number of training cases, for that hospital's weight"
+        protection = "masked; that hospital and the hub learn at most the totals of those with and without findings"
+        yield Leaving(what, "in each round", protection, ("summed_by",))
 
 
 def _unsuitable_scans(account: Account, groups: str) -> Leaving:

@@ -19,6 +19,9 @@ from fedward_imaging.datasets.regions import check_labels, region_codes, undrawn
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.datasets.voxels.scans import read_case
+from fedward_imaging.programs.findings import have_no_findings
+from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.healthy_sites import weighs_by_findings
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -57,9 +60,10 @@ def load_cases(job: Job) -> SiteCases:
         positions = {target: classes[target].index(name) for target, name in each.case.classes.items()}
         by_split[each.split].append(Case(each.case.name, each.patient, positions, partial(read, each)))
     skipped, set_aside = reported_counts(splits, job.min_cases)
-    return SiteCases(
-        by_split, skipped, set_aside, traits_of(listed, plan.data), partial(column_of_cases, listed, selection.data)
-    )
+    traits = traits_of(listed, plan.data)
+    if weighs_by_findings(plan) and have_no_findings(((each.folder, each.case) for each in listed), selection.data):
+        traits += (Trait.NO_FINDINGS.value,)
+    return SiteCases(by_split, skipped, set_aside, traits, partial(column_of_cases, listed, selection.data))
 
 
 def _split(root: Path, selection: Selection) -> Split[bool]:

@@ -139,7 +139,7 @@ def cases_of(item: Item) -> Sequence[Item]:
 
 
 def drawn_regions(item: Item) -> tuple[str, ...]:
-    """Return the regions that a held-out case's label has on the network's grid, without loading the case."""
+    """Return the regions that a case's label has on the network's grid, without loading the case."""
     return item.drawn if isinstance(item, _Case) else ()
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
-from fedward_autoconfig.segmentation.healthy_cohorts import drift_warnings, label_counts, lack_of_findings
+from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
 from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator import conditions, naming, reasons
@@ -244,7 +244,6 @@ class Planner:
             files["outlook.json"] = json.dumps(rows)
         doubts = outlook.warnings()
         doubts += cautions(given, plan, earlier, shared.statistics.values())
-        doubts += drift_warnings(plan, {site: label_counts(each) for site, each in statistics.items()})
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
         if doubts:

@@ -1,6 +1,6 @@
 """Properties of a whole dataset that a reader of its scores must know, such as that only some slices are drawn.
 
-They describe no single patient, and are sent to the hub.
+They are sent to the hub. Only `NO_FINDINGS` says anything about a single patient.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ class Trait(StrEnum):
     """The gateway adds this under `minCases`. The aggregator adds it for a gateway that is too old to do so."""
     TEST_TOO_SMALL = "TestTooSmall"
     """A program's test has fewer than `minCases` patients, so its scores stay whatever their values are."""
+    NO_FINDINGS = "NoFindings"
+    """No mask has a label that the job trains, which lowers the site's weight. The gateway decides if this leaves."""
 
 
 GATEWAY_TRAITS = frozenset({Trait.MAY_WITHHOLD_SCORES, Trait.TEST_TOO_SMALL})

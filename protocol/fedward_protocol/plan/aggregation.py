@@ -44,6 +44,11 @@ class _Rule(Frozen):
         return False
 
     @property
+    def uses_weights(self) -> bool:
+        """Whether sites can count differently."""
+        return not isinstance(self, Median | TrimmedMean | Krum)
+
+    @property
     def exponent(self) -> float:
         """The power to which a site's training cases are raised to give its weight."""
         return 1

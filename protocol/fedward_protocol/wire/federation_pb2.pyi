@@ -2500,6 +2500,7 @@ class MaskingKeys(_message.Message):
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     SIGNATURE_FIELD_NUMBER: _builtins.int
     ENCODING_FIELD_NUMBER: _builtins.int
+    HAS_NO_FINDINGS_FIELD_NUMBER: _builtins.int
     mask_key: _builtins.bytes
     """X25519; two of them give the mask that a pair of sites shares"""
     sharing_key: _builtins.bytes
@@ -2512,6 +2513,8 @@ class MaskingKeys(_message.Message):
     """by the certificate's key, over job, round and the other keys"""
     encoding: Global___MaskingStep.Encoding.ValueType
     """the newest that the gateway can write"""
+    has_no_findings: _builtins.bool
+    """the site asks for the sums of the weights, inside its encrypted shares"""
     def __init__(
         self,
         *,
@@ -2521,10 +2524,11 @@ class MaskingKeys(_message.Message):
         certificate: _builtins.bytes = ...,
         signature: _builtins.bytes = ...,
         encoding: Global___MaskingStep.Encoding.ValueType = ...,
+        has_no_findings: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "encoding", b"encoding", "mask_key", b"mask_key", "sharing_key", b"sharing_key", "signature", b"signature", "signing_key", b"signing_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "encoding", b"encoding", "has_no_findings", b"has_no_findings", "mask_key", b"mask_key", "sharing_key", b"sharing_key", "signature", b"signature", "signing_key", b"signing_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

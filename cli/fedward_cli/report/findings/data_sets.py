@@ -45,6 +45,14 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
             message="Only some slices are annotated. Errors in the others do not count, so the Dice may be too high.",
             remedy="Test on fully annotated scans.",
         )
+    if sites := result.sites_with(Trait.NO_FINDINGS):
+        yield Finding(
+            code=Trait.NO_FINDINGS,
+            severity="note",
+            sites=sites,
+            message="No mask has a finding. Such sites together had at most an eighth of the weight.",
+            remedy="State this weighting when you report the result, and check the false positives in healthy scans.",
+        )
     if sites := result.sites_with(Trait.PATIENTS_UNDECLARED):
         is_private = result.network is not None and bool(result.network.patient_privacy or result.network.score_loss)
         effect = "the CIs may be too narrow" if result.only_tests else "the scores may be too high"

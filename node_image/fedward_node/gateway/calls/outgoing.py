@@ -19,6 +19,7 @@ from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
 from fedward_node.gateway.scores.single_cases import CaseChunks
 from fedward_node.gateway.scores.subgroups import ExactSubgroups
 from fedward_node.gateway.storage.cohorts import Cohorts
+from fedward_node.gateway.updates.weight_sums import Standing
 from fedward_protocol import rpc
 from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.datasets.cohort import Part
@@ -65,6 +66,9 @@ class Outgoing:
     """Filters the messages of one trainer's session, so that the hub receives only what the job and the policy allow.
 
     The methods raise RefusedError for a message with invalid values.
+
+    Attributes:
+        standing: what the site brings to the sums of the weights in secure aggregation; None if it takes no part.
     """
 
     def __init__(
@@ -93,6 +97,7 @@ class Outgoing:
         self._round = 0  # which the hub has requested from the site
         self._progress_limit = _ProgressLimit()
         self._chunks = CaseChunks()
+        self.standing: Standing | None = None
 
     @property
     def has_many_cases(self) -> bool:
@@ -129,6 +134,10 @@ class Outgoing:
             hello.validation_cases = 0
         if self._allowance.states_small_test(self._plan) and self._cohorts.is_too_small(self._token, "test"):
             hello.traits.append(Trait.TEST_TOO_SMALL)
+        if self._allowance.states_no_findings:
+            self.standing = Standing(received.training_cases, self._states_no_findings(received))
+            if self.standing.has_no_findings:
+                hello.traits.append(Trait.NO_FINDINGS)
         counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
         cases = {name: getattr(hello, name) for name in counts}
         if hello.traits:
@@ -158,6 +167,12 @@ class Outgoing:
 
     def _patients(self, part: Part) -> int:
         return self._cohorts.patients(self._token, part)
+
+    def _states_no_findings(self, received: pb.Hello) -> bool:
+        sizes = (received.training_cases, self._patients("training"))
+        is_small = any(is_small_group(size, self._token.min_cases) for size in sizes)
+        is_claimed = Trait.NO_FINDINGS in received.traits and not is_small and self._cohorts.is_unchanged(self._token)
+        return self._quota.states_no_findings(self._token, is_claimed=is_claimed)
 
     def _hides_training_cases(self) -> bool:
         if self._allowance.is_masked:

@@ -441,17 +441,21 @@ class Session:
                 # No budget is reserved for a preparing trainer, so it gets no work, even if the hub sends some.
                 if not self._is_preparing or message.WhichOneof("body") in ("welcome", "heartbeat", "abort"):
                     outgoing.follow(message)
-                    await self._pass_down(message, plan, call, context)
+                    await self._pass_down(message, plan, outgoing, call, context)
                 message = await call.read()
 
-    async def _pass_down(self, message: pb.HubMessage, plan: Plan, call: AttendCall, context: AttendContext) -> None:
+    async def _pass_down(
+        self, message: pb.HubMessage, plan: Plan, outgoing: Outgoing, call: AttendCall, context: AttendContext
+    ) -> None:
         """Pass a message of the hub to the trainer, unless the gateway handles it."""
         match message.WhichOneof("body"):
             case "welcome":
                 message.welcome.filtered = bool(self._token.required_filters)
                 message.welcome.takes_cases_chunks = True
             case "masking":
-                post = await self._masking.answer(self._token, plan, message.masking)
+                post = await self._masking.answer(self._token, plan, message.masking, outgoing.standing)
+                if post.step == pb.MaskingStep.SHARE_KEYS:
+                    await self._audit_weight(post.round)
                 await self._send(pb.SiteMessage(masking=post), call)
                 return
             case "finish":
@@ -461,3 +465,7 @@ class Session:
                     await self._deliver(self._token, plan, message.finish, context)
                     return
         await context.write(message)
+
+    async def _audit_weight(self, round_number: int) -> None:
+        if receivers := self._masking.receivers_of_weight(self._token, round_number):
+            await self._audit.write("weight", self._token, round=round_number, summed_by=receivers)

@@ -11,6 +11,7 @@ from enum import Enum
 
 from fedward_protocol.crashes import code_lines
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.healthy_sites import weighs_by_findings
 from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
 from fedward_protocol.label_check.schedule import is_private
 from fedward_protocol.plan import Filter, Plan
@@ -99,7 +100,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Refusal.crash": _audited("failure", "crash"),
     "MaskingPost.round": Rule.CHOSEN,
     "MaskingPost.step": Rule.CHOSEN,
-    "MaskingPost.data": Rule.CHOSEN,
+    "MaskingPost.data": Rule.CHOSEN,  # but for the masked weights, which the event `weight` records
     "FetchModelRequest.job": Rule.CHOSEN,
     "FetchModelRequest.digest": _audited("model", "digest"),
     "FetchModelRequest.offset": _audited("model", "offset"),
@@ -160,6 +161,7 @@ class Allowance:
         subgroups: the job's subgroup columns, such as sex, that the policy allows, each with the job's values.
         has_label_check: a summary of how well the site's labels agree with the model leaves with the scores.
         has_crash_place: the type of an exception, and a file and a line of the job's code, leave with a failure.
+        states_no_findings: a site whose masks show no finding says so, and its weight is lowered.
     """
 
     min_cases: int
@@ -177,6 +179,7 @@ class Allowance:
     subgroups: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     has_label_check: bool = False
     has_crash_place: bool = False
+    states_no_findings: bool = False
 
     @property
     def has_exact_scores(self) -> bool:
@@ -268,6 +271,10 @@ class Allowance:
             and allows_more_than_means
             and not is_private(plan, required_filters),
             has_crash_place=crash_place and not counts_privacy_loss and bool(code_lines(plan.model)),
+            states_no_findings=weighs_by_findings(plan)
+            and not plan.is_external(site)
+            and allows_exact_scores
+            and not counts_privacy_loss,
         )
 
     @classmethod

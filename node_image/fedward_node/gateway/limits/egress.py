@@ -40,6 +40,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
     negotiate(SUPPORTED, message.versions)
     # Some traits follow from the hospital's policy, so a trainer cannot claim them.
     traits = set(message.traits) - GATEWAY_TRAITS
+    traits.discard(Trait.NO_FINDINGS)  # the caller adds it where it may leave
     if min_cases > 1:
         traits.add(Trait.MAY_WITHHOLD_SCORES)
     return pb.Hello(

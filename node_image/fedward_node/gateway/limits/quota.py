@@ -75,6 +75,17 @@ class Quota:
         write_file(path, sent + "x")
         return True
 
+    def states_no_findings(self, token: JobToken, *, is_claimed: bool) -> bool:
+        """Return whether a job reports that the site has no findings. Its first update fixes the answer.
+
+        An answer that changed later would describe the patient who has just left, or whose mask was corrected.
+        """
+        path = self._folder / f"{token.plan_digest}.no-findings"
+        has_begun = (self._folder / f"{token.plan_digest}.updates").exists()
+        if is_claimed and not has_begun and not path.exists():
+            write_file(path, "")
+        return path.exists()
+
     def _take(self, token: JobToken, kind: str, entry: str, most: int) -> bool:
         path = self._folder / f"{token.plan_digest}.{kind}"
         lines = path.read_text().splitlines() if path.exists() else []

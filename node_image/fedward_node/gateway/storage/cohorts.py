@@ -109,6 +109,11 @@ class Cohorts:
         size = self._size(token, part)
         return size.cases_by_patient is not None and size.patients < token.min_cases
 
+    def is_unchanged(self, token: JobToken) -> bool:
+        """Return whether a job's cases, scans and labels are all those with which it began."""
+        size = self._size(token, "training")
+        return size.is_cohort_whole and not size.is_cohort_corrected
+
     def announce(self, token: JobToken, validation_cases: int) -> None:
         """Remember the number of validation cases that a trainer has reported when it connected."""
         self._announced[token.job.uid] = validation_cases

@@ -32,6 +32,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
 from pydantic import BaseModel, ConfigDict, JsonValue
 
+from fedward_node.gateway.updates.weight_sums import Standing, factor_of, mask_weights
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -48,6 +49,8 @@ Step = pb.MaskingStep
 _PREVIOUS = {Step.SHARE_KEYS: Step.ADVERTISE_KEYS, Step.MASK: Step.SHARE_KEYS, Step.UNMASK: Step.CHECK_CONSISTENCY}
 _ECDSA = ec.ECDSA(hashes.SHA256())
 _NONCE = bytes(12)  # each key encrypts one message
+_LAST_SAMPLES = "samples"
+"""The file, beside a job's secrets, with the number of samples of the site's last update."""
 
 
 class _Round(BaseModel):
@@ -63,12 +66,20 @@ class _Round(BaseModel):
     signing_key: bytes
     seed: bytes
     repeat: int = 0
+    weight: float | None = None
+    """The site's expected weight, for the sums of `weight_sums`; None if it takes no part in them."""
+    has_no_findings: bool = False
     steps: dict[int, bytes] = {}
     posts: dict[int, bytes] = {}
 
     def received(self, step: int) -> Mapping[str, bytes]:
         """Return the sites' messages that the hub forwarded in one step of secure aggregation, by site."""
         return pb.MaskingStep.FromString(self.steps[step]).posts
+
+    def healthy_sites(self) -> set[str]:
+        """Return the sites whose public keys ask for the sums of the weights."""
+        posts = self.received(Step.SHARE_KEYS)
+        return {site for site, post in posts.items() if pb.MaskingKeys.FromString(post).has_no_findings}
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,8 +153,12 @@ class Masking:
         self._folder, self._certificate = folder, certificate
         self._changed = asyncio.Condition()
 
-    async def answer(self, token: JobToken, plan: Plan, step: pb.MaskingStep) -> pb.MaskingPost:
+    async def answer(
+        self, token: JobToken, plan: Plan, step: pb.MaskingStep, standing: Standing | None = None
+    ) -> pb.MaskingPost:
         """Return this site's answer to a step of secure aggregation.
+
+        Without a `standing`, the site takes no part in lowering the weight of sites without findings.
 
         Raises:
             RefusedError: SECURE_AGGREGATION_FAILED, the hub asks for what could reveal the update of a single site.
@@ -161,9 +176,13 @@ class Masking:
             if step.repeat:
                 _check_repeat(plan, step, _read(path, Reason.SECURE_AGGREGATION_FAILED))
             else:
-                rmtree(path.parent, ignore_errors=True)
+                for earlier in path.parent.glob("*.json"):
+                    earlier.unlink()
             names = ("mask_key", "sharing_key", "signing_key", "seed")
             state = _Round(repeat=step.repeat, **{name: secrets.token_bytes(32) for name in names})
+            if standing is not None:
+                state.weight = _expected_weight(plan, standing, path.with_name(_LAST_SAMPLES))
+                state.has_no_findings = standing.has_no_findings
         else:
             state = _read(path, Reason.SECURE_AGGREGATION_FAILED)
         if step.repeat != state.repeat or state.steps.get(step.step, request) != request:
@@ -184,6 +203,13 @@ class Masking:
             async with self._changed:
                 self._changed.notify_all()
         return pb.MaskingPost(round=step.round, step=step.step, data=state.posts[step.step])
+
+    def receivers_of_weight(self, token: JobToken, round_number: int) -> list[str]:
+        """Return the other sites to which this site's shares of a round carry its masked weight."""
+        state = _read(self._path(token, round_number))
+        if state.weight is None:
+            return []
+        return sorted(state.healthy_sites() - {token.site})
 
     def repeat(self, token: JobToken, round_number: int) -> int:
         """Return how often the masking of a round has begun again so far."""
@@ -209,20 +235,32 @@ class Masking:
         Raises:
             RefusedError: NOT_FINITE; ROUND_CLOSED, the masks for this header are gone.
         """
-        state = _read(self._path(token, header.round))
+        path = self._path(token, header.round)
+        state = _read(path)
         if state.repeat != header.masking.repeat:
             raise RefusedError(Reason.ROUND_CLOSED, "the round's masking has begun again")
         site = _Site(token.site, plan, token.attempt, header.round, state, self._certificate())
         step = pb.MaskingStep.FromString(state.steps[Step.MASK])
         is_adaptive = step.encoding == Step.ADAPTIVE
-        numbers = secagg.FixedPoint(plan, model.encoded("fp32"), step.exponents, is_adaptive=is_adaptive)
+        if state.healthy_sites():
+            write_file(path.with_name(_LAST_SAMPLES), str(header.samples))
+        factor = site.weight_factor()
         cases = plan.counted_cases(header.samples)
+        if not is_adaptive:
+            # This encoding sums whole cases.
+            cases = math.ceil(cases * factor)
+            factor = 1.0
+        numbers = secagg.FixedPoint(
+            plan, model.encoded("fp32"), step.exponents, is_adaptive=is_adaptive, weight_factor=factor
+        )
         masks = site.masks(header.model_digest, step)
         aliases = frozenset(step.aliases)
         if not is_adaptive:
             return MaskedUpdate(update, numbers, cases, masks, aliases)
 
-        report = MaskingReport(state.repeat, secagg.mask_weight(plan.aggregation.weight_of(cases), masks).hex())
+        report = MaskingReport(
+            state.repeat, secagg.mask_weight(plan.aggregation.weight_of(cases) * factor, masks).hex()
+        )
         # An update with shared noise has only a part of it, so nothing about it may leave outside the sum.
         if not shared_noise.settings_of(plan):
             report = replace(report, norm=_round_to_power_of_two(norm_of(update, model, weight_names(model))))
@@ -296,6 +334,12 @@ def _check_repeat(plan: Plan, step: pb.MaskingStep, before: _Round) -> None:
     else:
         return
     raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"the hub repeats the masking of round {step.round} {problem}")
+
+
+def _expected_weight(plan: Plan, standing: Standing, last_samples: Path) -> float:
+    """Return the weight of the site's next update. The sites exchange their shares before it is trained."""
+    samples = int(last_samples.read_text()) if last_samples.exists() else standing.cases
+    return plan.aggregation.weight_of(plan.counted_cases(max(samples, 1)))
 
 
 def _round_to_power_of_two(norm: float) -> float:
@@ -381,6 +425,20 @@ class _Site:
         context = secagg.update_context(self._context, model_digest, step.exponents, is_adaptive=is_adaptive)
         return [own, *secagg.pairwise(self._name, self._state.mask_key, others, context)]
 
+    def weight_factor(self) -> float:
+        """Return the factor on this site's weight, which is below 1 only if it has no findings.
+
+        Raises:
+            RefusedError: SECURE_AGGREGATION_FAILED, a share cannot be decrypted.
+        """
+        if not self._state.has_no_findings:
+            return 1.0
+        try:
+            masked = {site: share[2 * secagg.SHARE_NBYTES :] for site, share in self._received_shares().items()}
+        except ValueError as error:
+            raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, str(error)) from error
+        return factor_of(masked, self._state.healthy_sites())
+
     @property
     def _signing_key(self) -> Ed25519PrivateKey:
         return Ed25519PrivateKey.from_private_bytes(self._state.signing_key)
@@ -395,6 +453,7 @@ class _Site:
             signing_key=self._signing_key.public_key().public_bytes_raw(),
             certificate=self._certificate.credentials.cert_pem,
             encoding=Step.ADAPTIVE,
+            has_no_findings=self._state.has_no_findings,
         )
         key = serialization.load_pem_private_key(self._certificate.credentials.key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
@@ -457,12 +516,37 @@ class _Site:
             secagg.split(self._state.seed, threshold, len(sites)),
             strict=True,
         )
-        shares = {
-            site: self._cipher(keys[site], self._name, site).encrypt(_NONCE, mask_key + seed, None)
-            for site, (mask_key, seed) in zip(sites, parts, strict=True)
-            if site in keys
-        }
+        weights = self._masked_weights(keys)
+        shares = {}
+        for site, (mask_key, seed) in zip(sites, parts, strict=True):
+            if site in keys:
+                share = mask_key + seed + (weights if keys[site].has_no_findings else b"")
+                shares[site] = self._cipher(keys[site], self._name, site).encrypt(_NONCE, share, None)
         return pb.Shares(shares=shares).SerializeToString()
+
+    def _masked_weights(self, keys: Mapping[str, pb.MaskingKeys]) -> bytes:
+        """Return this site's part of the sums of the weights; nothing if no site asks for them."""
+        state = self._state
+        if state.weight is None or not any(each.has_no_findings for each in keys.values()):
+            return b""
+        return mask_weights(
+            self._name,
+            state.weight,
+            has_no_findings=state.has_no_findings,
+            private=state.sharing_key,
+            peers={site: each.sharing_key for site, each in keys.items()},
+            context=self._context,
+        )
+
+    def _received_shares(self) -> dict[str, bytes]:
+        """Decrypt what each site has sent to this one: shares of its mask key and its seed, and any masked weights."""
+        keys = self._keys()
+        shares = {}
+        for site, post in self._state.received(Step.MASK).items():
+            with _naming(site):
+                encrypted = pb.Shares.FromString(post).shares[self._name]
+                shares[site] = self._cipher(keys[site], site, self._name).decrypt(_NONCE, encrypted, None)
+        return shares
 
     def _cipher(self, other: pb.MaskingKeys, sender: str, receiver: str) -> AESGCM:
         purpose = self._context + f"{sender}/{receiver}".encode()
@@ -478,12 +562,10 @@ class _Site:
             key = Ed25519PublicKey.from_public_bytes(keys[site].signing_key)
             key.verify(signature, self._context + _updates(updates))
         revealed = {}
-        for site, post in self._state.received(Step.MASK).items():
-            with _naming(site):
-                encrypted = pb.Shares.FromString(post).shares[self._name]
-                share = self._cipher(keys[site], site, self._name).decrypt(_NONCE, encrypted, None)
-            half = len(share) // 2
-            revealed[site] = share[half:] if site in updates else share[:half]
+        for site, share in self._received_shares().items():
+            of_mask_key = share[: secagg.SHARE_NBYTES]
+            of_seed = share[secagg.SHARE_NBYTES : 2 * secagg.SHARE_NBYTES]
+            revealed[site] = of_seed if site in updates else of_mask_key
         return pb.Shares(shares=revealed).SerializeToString()
 
 

@@ -59,6 +59,13 @@ def test_the_place_of_a_crash_is_listed_with_the_bits_that_it_can_carry(rules, i
     ] * is_listed
 
 
+@pytest.mark.parametrize(("privacy", "is_listed"), [({"minCases": 5}, True), ({"budget": {"epsilon": 8}}, False)])
+def test_the_statement_that_a_site_has_no_findings_is_listed_where_it_can_leave(privacy, is_listed):
+    leaving = review(subject(plan_for(), policy(privacy=privacy))).leaving
+    listed = [each.protection for each in leaving if "none of your masks has a finding" in each.what]
+    assert ["each of your patients" in each and "5 training patients" in each for each in listed] == [True] * is_listed
+
+
 def test_a_rounded_sum_is_listed_with_what_it_shows_of_one_patient():
     plan = plan_for()
     plan = plan.model_copy(update={"data": plan.data.model_copy(update={"test_fraction": 0.2})})

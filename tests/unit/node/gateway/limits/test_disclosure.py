@@ -30,6 +30,8 @@ COVERED_AS_A_WHOLE = {
         "lesion_definition",
         "presence",
         "validation_revision",
+        "rounded_norm",
+        "missing_bits",
     },
     # This never leaves; see tests/attacks/test_false_alarms.py.
     "GroupSize": {"patients", "beyond_regions", "smallest_difference", "unscored_cases", "unscored_patients"},
@@ -108,6 +110,8 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "lesion_definition",
         "presence",
         "validation_revision",
+        "rounded_norm",
+        "missing_bits",
     }  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):

@@ -70,6 +70,7 @@ class Round:
         self.encoding, self.repeat = Step.ADAPTIVE, 0
         self.weights, self.reports = {}, {}
         self.aliases = {}
+        self.standings = {}
         self.sites = {site: Masking(folder / site, self.certify(site, self.authority)) for site in SITES}
         self.model = folder / "model.safetensors"
         write_model(self.model)
@@ -87,7 +88,7 @@ class Round:
         if step == Step.MASK:
             message.encoding = self.encoding
         message.aliases.extend(self.aliases.get(site, ()))
-        return (await self.sites[site].answer(self.token(site), self.plan, message)).data
+        return (await self.sites[site].answer(self.token(site), self.plan, message, self.standings.get(site))).data
 
     async def ask_all(self, step, sites, posts=()):
         self.posts[step] = {site: await self.ask(site, step, posts) for site in sites}
@@ -151,6 +152,6 @@ class Connected:
     def __init__(self, hub):
         self.hub = hub
 
-    async def answer(self, _token, _plan, step):
+    async def answer(self, _token, _plan, step, _standing):
         self.hub.send(pb.HubMessage(masking=step))
         return await self.hub.receive("masking")
