@@ -19,7 +19,7 @@ FACTORS = {
     "attendance": ("present", "late", "outages", "departure"),
     "start": ("new", "initial", "resumed", "extended", "compared"),
 }
-UNBOUNDED = frozenset({"tenth", "healthy", "noise", "private"})
+UNBOUNDED = frozenset({"tenth", "noise", "private"})
 """With these values, a study can get no useful bound on its quality. So all other pairs also meet without them."""
 ARRAY = Path(__file__).with_name("studies.csv")
 

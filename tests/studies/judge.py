@@ -20,13 +20,10 @@ CAUSES = {
     "partial": r"The cause may be partial sharing|learn little, because filtering with percentile",
     "fedadam": r"FedAdam moved it by|The cause may be .*steps of FedAdam",
     "clipping": r"NormClippedMean moved it by|The cause may be .*steps of NormClippedMean",
-    "healthy": r"may miss findings, because no mask at south has one",
-    "three": r"by chance, because a class has only",
-    "departure": r"scored better at .*, but lacks this site",
 }
-"""The values that may cost a model its quality, each with the pattern of a warning that names it as the cause.
+"""The user's settings that may cost a model its quality, each with the pattern of a warning that names it as the cause.
 
-The hospitals' patients are alike, so an absence may cost only the rounds that a departure keeps from becoming final.
+Nothing that hospitals and their patients do is such an excuse.
 """
 _BLAMING = {*Cause, *NoticeCode, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"}
 _TINY_CLASS = 10
