@@ -129,6 +129,12 @@ def fallback_round(plan: Plan) -> int | None:
     return middle if middle < plan.rounds.count else None
 
 
+def is_untrained(plan: Plan, model_round: int) -> bool:
+    """Return whether a job's model still has weights that nothing has trained, although a later one will not."""
+    first_trained = FIRST_STEP if has_exact_head(plan) else 1
+    return plan.model.initial is None and model_round < first_trained <= plan.rounds.count
+
+
 def has_exact_head(plan: Plan) -> bool:
     """Return whether a job fits a linear head with L-BFGS, whose history is then stored as part of the model."""
     return plan.model.is_built_in and bool(plan.training.penalties)

@@ -126,6 +126,8 @@ class SelectionRules(IntEnum):
     """A model that lacks fewer sites wins, at any age."""
     BOUNDED_AGE = 3
     """A model needs half of the rounds to win by its sites."""
+    TRAINED = 4
+    """The score of an untrained model does not count."""
 
 
 MASKING_RULES = max(MaskingRules)

@@ -2,7 +2,8 @@
 
 A model's sites are those of the round that made it. Of two models, the one that lacks fewer sites is preferred, because
 a site that is away cannot report how much a model has forgotten of it. Otherwise the scores decide, at the sites that
-have scored both. With every site in every round, this is the model with the best score.
+have scored both. With every site in every round, this is the model with the best score, or the last one if
+the plan has `keeps_last_model`.
 
 A model wins by its sites only while it, or a model that it has beaten by score, has had half of the rounds so far.
 """
@@ -14,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import reduce
 
+from fedward_protocol.classifier import is_untrained
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.overall import is_gain, is_kept, is_outdated
@@ -245,7 +247,7 @@ def _oldest_first(candidates: Iterable[Candidate]) -> list[Candidate]:
 
 
 def _compare_scores(before: float | None, after: float, plan: Plan) -> Verdict:
-    if is_gain(after, before, plan.evaluation.direction):
+    if plan.keeps_last_model or is_gain(after, before, plan.evaluation.direction):
         return Verdict.BETTER
     if is_kept(after, before, plan.evaluation.direction):
         return Verdict.EQUAL
@@ -377,6 +379,8 @@ class Selection:
         kept = [candidate for candidate in (self.best, self.reserve) if candidate is not None]
         earlier_reports = next((candidate.reports for candidate in kept if candidate.round == validated.round), {})
         new = validated.with_reports({**earlier_reports, **reports}, plan)
+        if self.rules >= events.SelectionRules.TRAINED and is_untrained(plan, new.round):
+            return self
         if new.score is None or self.latest is None:
             return self
         if not self.compares_sites:

@@ -408,6 +408,9 @@ def _score(
         state = _take_report(state, name, report, model.round)
     state = _judge_labels(state, _summaries_of(reports))
     scores = combine(list(reports.values()), state.metric_names)
+    if is_last and state.plan.keeps_last_model and state.plan.evaluation.metric not in scores:
+        # An earlier model must not become final only because it has a score.
+        state = _restart_selection(state)
     if not scores:
         return state
     state = replace(state, validated_round=model.round)

@@ -64,6 +64,9 @@ class BegunRun:
         So an option that is changed, added or omitted makes a difference, but a changed default makes none.
         """
         merged: Plan = _with_given(self.plan, plan, [_IDENTITY, given, self.given or {}])
+        if merged.keeps_last_model and not plan.keeps_last_model:
+            # A metric that is given now can equal the stored default, but asks for a choice by score.
+            return merged.model_copy(update={"keeps_last_model": False})
         return merged
 
 

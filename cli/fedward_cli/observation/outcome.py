@@ -171,6 +171,7 @@ def result_of(
             ancestors=plan.ancestors,
             may_lack_channels=bool(plan.training.channel_dropout),
             has_local_tensors=bool(plan.model.local),
+            keeps_last_model=plan.keeps_last_model,
             is_validated_once=_is_validated_once(plan),
             sample_fraction=plan.evaluation.sample_fraction if plan.compares_on_samples else None,
         ),

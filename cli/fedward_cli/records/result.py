@@ -166,6 +166,7 @@ class Network(Record):
     """The jobs that are known to have trained the initial weights, the newest first."""
     may_lack_channels: bool = False
     has_local_tensors: bool = False
+    keeps_last_model: bool = Field(False, exclude_if=lambda value: not value)
     is_validated_once: bool = False
     """Whether the sites validated a trained model only after the last round, and not after each round."""
     sample_fraction: float | None = Field(None, exclude_if=lambda value: value is None)

@@ -223,6 +223,8 @@ def meaning(split: Split, result: Result) -> str:
         return "each site's validation cases; this job did not train the model"
     if result.regions and result.network and result.network.is_validated_once:  # a classifier chooses its threshold
         return "held-out cases, which were scored after the last round"
+    if result.network and result.network.keeps_last_model:
+        return "held-out cases, which chose the decision threshold but not the model"
     if has_sampled_curves(result):
         return (
             "all validation cases; a sample of them was used to select the best checkpoint, so their scores are "

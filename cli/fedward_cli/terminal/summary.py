@@ -138,7 +138,8 @@ def _checkpoint(result: Result) -> Iterator[str]:
     if result.metric and result.model and result.model.round < result.rounds_done:
         metric = f"{wording.curve_cases(result)} {wording.title(result.metric)}"
         chosen = f"round {result.model.round} of {result.rounds_done}"
-        if result.metric in result.metrics or any(result.metric in site.metrics for site in result.sites):
+        has_score = result.metric in result.metrics or any(result.metric in site.metrics for site in result.sites)
+        if has_score and not (result.network and result.network.keeps_last_model):
             has_absences = any(site.rounds < result.rounds_done for site in result.sites if not site.is_external)
             by_sites = " and by the sites that were present" if has_absences and result.model.sites else ""
             yield f"Best checkpoint: {chosen}, by {metric}{by_sites}."

@@ -11,7 +11,7 @@ from pathlib import Path
 from fedward.scores import CaseScores
 from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task
 from fedward_node.trainer.task_runner import TaskRunner
-from fedward_protocol.classifier import fallback_round
+from fedward_protocol.classifier import fallback_round, is_untrained
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import FedAvgM, Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -35,7 +35,7 @@ class _Progress:
 
     def take_score(self, result: Result, plan: Plan) -> None:
         score = _score_of(result, plan)
-        if score is None:
+        if score is None or plan.keeps_last_model or is_untrained(plan, self.trained):
             return
         self.without_gain = 0 if is_gain(score, self.best_score, "maximize") else self.without_gain + 1
         if is_kept(score, self.best_score, "maximize"):

@@ -224,7 +224,8 @@ class Planner:
             )
             trainers = _trainers(heartbeats.values())
             code = await self._code(owner, spec)
-            plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers)
+            capabilities = Capabilities.of_sites(versions)
+            plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers, capabilities)
             check_substitutes(given, plan, earlier)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])

@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import Capabilities, Capability
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
@@ -22,6 +22,7 @@ from fedward_operator.hub.defaults import data_of, direction_for, training_of
 from fedward_operator.hub.split_choice import choose_split
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
+from fedward_protocol.classifier import architecture_of
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import (
     Ancestor,
@@ -282,6 +283,7 @@ def resolve(
     weights: str | None = None,
     ancestors: tuple[Ancestor, ...] = (),
     trainers: masking.Trainers = masking.CURRENT_TRAINERS,
+    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> Plan:
     """Make the plan of a job.
 
@@ -293,6 +295,7 @@ def resolve(
         weights: SHA-256 of the weights that `spec.model.initial` names.
         ancestors: the jobs that have trained these weights.
         trainers: what is known of the training sites, which decides whether the updates can be masked.
+        capabilities: what all sites can read in a plan, the external ones too.
 
     Raises:
         UnresolvableError: sites are missing, the quorum cannot be reached, or the code is too large.
@@ -346,7 +349,21 @@ def resolve(
         ancestors=ancestors,
     )
     _check_plan(plan)
+    if _keeps_last_model(spec, plan) and Capability.LAST_MODEL in capabilities:
+        return plan.model_copy(update={"keeps_last_model": True})
     return plan
+
+
+def _keeps_last_model(spec: FederatedJobSpec, plan: Plan) -> bool:
+    """Return whether a job fine-tunes a new classifier, and asks for no choice by score.
+
+    The AUC of a usual validation set would pick the luckiest round, which is worse than the last.
+    """
+    if not (plan.model.is_built_in and plan.data.targets and plan.rounds.count):
+        return False
+    if spec.evaluation.metric or plan.rounds.patience is not None or plan.model.initial is not None:
+        return False
+    return not architecture_of(plan.model).is_frozen
 
 
 def _check_plan(plan: Plan) -> None:

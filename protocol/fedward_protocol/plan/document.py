@@ -79,6 +79,8 @@ class Plan(Frozen):
     study: Study | None = Field(None, exclude_if=is_unset)
     ancestors: tuple[Ancestor, ...] = Field((), exclude_if=lambda value: not value)
     """The jobs that are known to have trained `model.initial`, the newest first."""
+    keeps_last_model: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether a later model is preferred whatever its score. Only absent sites can then make an earlier one final."""
     _stored: bytes | None = PrivateAttr(None)
 
     @model_validator(mode="after")

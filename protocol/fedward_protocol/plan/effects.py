@@ -88,6 +88,7 @@ EFFECTS: Mapping[str, Effect] = {
     # The seed draws the split only in place of data.splitSeed, and then counts as that field.
     "seed": Effect(Disclosure.NONE, SplitEffect.TEST, method=False),
     "activeDeadlineS": _TRAINING,
+    "keepsLastModel": _TRAINING,
     # A continued job keeps the split of its ancestors.
     "ancestors": Effect(Disclosure.ANY, SplitEffect.CASES, method=False),
     "model.task": Effect(Disclosure.ANY, SplitEffect.CASES),

@@ -86,7 +86,7 @@ class Evaluation(Frozen):
             max_length=64,
             description="The metric by which the best model is kept; where left out, "
             + "".join(f"{task.default_metric} for built-in {task.name}, " for task in TASKS.values())
-            + "and the last model for other programs",
+            + "and the last model for other programs and for a newly fine-tuned classifier",
         ),
     ] = ""
     direction: Annotated[

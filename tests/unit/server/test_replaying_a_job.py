@@ -247,9 +247,9 @@ def test_a_job_that_exceeds_its_deadline_fails():
         pytest.param("maximize", None, (0.2, 0.5, 0.1, 0.3, 0.4), 4, 1, id="the highest score is the best"),
         pytest.param("minimize", None, (0.2, 0.5, 0.1, 0.3, 0.4), 4, 2, id="the lowest score is the best"),
         pytest.param("maximize", 1, (0.2, 0.5, 0.1, 0.3), 3, 1, id="training ends when patience has run out"),
-        pytest.param("maximize", 1, (0.2, 0.1, 0.6), 2, 2, id="the last model may still be the best"),
+        pytest.param("maximize", 1, (0.1, 0.2, 0.1, 0.6), 3, 3, id="the last model may still be the best"),
         pytest.param("minimize", 2, (0.5, 0.6, 0.4, 0.5, 0.3), 4, 4, id="a better model renews the patience"),
-        pytest.param("maximize", 2, (0.5,) * 4, 3, 3, id="an equal score is no gain, but the later model is kept"),
+        pytest.param("maximize", 1, (0.5,) * 4, 3, 3, id="an equal score is no gain, but the later model is kept"),
         pytest.param("maximize", 1, (None,) * 5, 4, 4, id="without the metric the last model is selected"),
     ],
 )

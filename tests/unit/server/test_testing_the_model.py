@@ -15,6 +15,9 @@ from fedward_server import events
 from fedward_server.decide import Wait, decide
 from fedward_server.messages import instruction_for
 
+GIVEN = "ab" * 32
+"""Weights of `model.initial`, whose score in round 0 counts."""
+
 
 def test_the_auc_is_that_of_all_cases_together():
     job = SimulatedJob(rounds=0, metric="auc").start()
@@ -30,7 +33,7 @@ def test_the_auc_is_that_of_all_cases_together():
     ("name", "suffix"), [("auc", "_mean_of_sites"), ("valAUROC", "_mean_of_sites"), ("glaucoma", "")]
 )
 def test_a_mean_of_aucs_keeps_its_name_and_is_marked(name, suffix):
-    job = SimulatedJob(metric=name).start()
+    job = SimulatedJob(metric=name, initial=GIVEN).start()
     job.submit("east", {name: (1, 1)})
     job.submit("north", {name: (0.5, 1)})
     job.close()
@@ -85,7 +88,7 @@ def scored(dice, agreement):
 
 @pytest.mark.parametrize(("validation", "code"), [(0.55, "NoCommonFault"), (0.85, "DisagreementUnexplained")])
 def test_an_external_site_is_judged_by_the_validation_of_the_final_model(validation, code):
-    job = SimulatedJob(rounds=1, external=("east",)).start()
+    job = SimulatedJob(rounds=1, external=("east",), initial=GIVEN).start()
     update = update_arrived("north", {"dice": events.Mean(sum=validation, count=1)})
     report = update.report.model_copy(update={"summaries": scored(validation, 0.9).SerializeToString()})
     job.take(update.model_copy(update={"report": report}))
@@ -114,7 +117,7 @@ def test_scores_with_and_without_a_site_that_has_lost_a_patient_are_not_compared
     ("revisions", "best"), [((0, 0, 0), 0), ((1, 1, 1), 0), ((0, 1, 1), 1), ((0, 1, 2), 2), ((1, 1, 0), 2)]
 )
 def test_scores_of_changed_validation_cases_are_not_compared(revisions, best):
-    job = SimulatedJob().start()
+    job = SimulatedJob(initial=GIVEN).start()
     for revision, dice in zip(revisions, (0.9, 0.6, 0.5), strict=True):
         update = update_arrived("north", {"dice": events.Mean(sum=dice, count=1)}, round=job.state.round)
         summaries = Summaries(validation_revision=revision).message().SerializeToString()

@@ -1157,7 +1157,7 @@ spec:
                   metric:
                     type: string
                     description: The metric by which the best model is kept; where left out, dice for built-in segmentation,
-                      auc for built-in classification, and the last model for other programs
+                      auc for built-in classification, and the last model for other programs and for a newly fine-tuned classifier
                     maxLength: 64
                   direction:
                     type: string
