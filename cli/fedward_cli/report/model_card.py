@@ -28,6 +28,7 @@ from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.classifier import has_exact_head
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import FedAvg, FedAvgM, Plan
 from fedward_protocol.pretrained import PRETRAINED
@@ -81,7 +82,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         is_fitted_anew=bool(is_linear_head(out) and result.model and result.model.round),
         unfitted_ancestors=_unfitted_ancestors(out),
         method=Table(["setting", "value"], list(method.items())),
-        notes=list(_method_notes(out)),
+        notes=list(_method_notes(out, result)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
         task_notes=guarantees.task_notes(out, result),
         findings=findings_of(result, out),
@@ -98,7 +99,7 @@ def _unfitted_ancestors(out: Path) -> dict[str, tuple[str, ...]]:
         return {}
 
 
-def _method_notes(out: Path) -> Iterator[str]:
+def _method_notes(out: Path, result: Result) -> Iterator[str]:
     """Yield how updates were combined, where the first weights came from, and which post-processing applies."""
     folder = Folder(out)
     try:
@@ -106,6 +107,8 @@ def _method_notes(out: Path) -> Iterator[str]:
     except (OSError, InputError):
         return
     yield from _aggregation_notes(plan)
+    if healthy := result.sites_with(Trait.NO_FINDINGS):
+        yield f"The sites without findings ({', '.join(healthy)}) together had at most an eighth of the weight."
     if plan.model.network and plan.model.network.pretrained:
         yield f"The encoder was pretrained: {PRETRAINED[plan.model.network.pretrained].credit()}."
     if not (plan.training.largest_component and folder.model.exists()):
