@@ -21,9 +21,9 @@ from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.voxels.lesion_box import Lesion, largest_among, planes_around
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.datasets.voxels.shades import distinct_values, numbers_of
+from fedward_imaging.hounsfield import sampled_points
 from fedward_imaging.io.grids import coincide
 from fedward_imaging.io.streaming import Slice, StreamedVolume, stream_volume
-from fedward_imaging.survey.measurements import sampled_points
 from fedward_imaging.training.plausibility import ScanNote, unlike_training
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Plan

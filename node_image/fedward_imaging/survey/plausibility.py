@@ -11,9 +11,10 @@ import numpy as np
 
 from fedward_imaging.damage.faults import Fault
 from fedward_imaging.datasets.cases import Folder, Notice, notice_about
+from fedward_imaging.hounsfield import Scale
 from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults
-from fedward_imaging.survey.measurements import Measurement, Scale
+from fedward_imaging.survey.measurements import Measurement
 from fedward_imaging.survey.scales import SPECK_RATIO, find_specks, size_in_voxels
 from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
 from fedward_protocol.datasets.channels import is_ct

@@ -13,8 +13,8 @@ from fedward_imaging.boxes import bounding_box
 from fedward_imaging.damage.faults import Fault, faults_of, faults_of_crop
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, wanted_channels
 from fedward_imaging.datasets.voxels.colours import colour_index
+from fedward_imaging.hounsfield import Scale, scale_of
 from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
-from fedward_imaging.survey.measurements import Scale, scale_of
 from fedward_imaging.training.grey_range import lacks_eight_bits
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.image_sizes import typical_size

@@ -10,8 +10,8 @@ from tests.unit.imaging.survey.sites import NAMES, brats, liver, masks, site
 from tests.unit.memory import peak_memory
 
 from fedward_imaging.datasets.inspection import inspect
+from fedward_imaging.hounsfield import scale_of
 from fedward_imaging.survey import survey
-from fedward_imaging.survey.measurements import scale_of
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.datasets.notices import NoticeCode
 
