@@ -66,6 +66,22 @@ def scale_of(values: NDArray[np.float32]) -> Scale:
     return Scale.HOUNSFIELD if has_air and tissue > 0.05 else Scale.PLAUSIBLE
 
 
+def is_shifted(values: NDArray[np.float32]) -> bool:
+    """Return whether a channel shows both air and soft tissue, about 1024 above or below their Hounsfield units.
+
+    A crop without air, a windowed scan and an 8-bit export do not.
+    """
+    if values.min() > -1900 and values.max() < 850:
+        return False
+    scale = scale_of(values)
+    if scale not in (Scale.RAISED, Scale.LOWERED):
+        return False
+    restored = sorted_sample(values) + (-1024 if scale is Scale.RAISED else 1024)
+    air = np.mean((restored >= -1100) & (restored <= -900))
+    tissue = np.mean((restored >= -200) & (restored <= 300))
+    return bool(air > 0.02 and tissue > 0.05)
+
+
 def sorted_sample(values: NDArray[np.float32]) -> NDArray[np.float32]:
     """Return a sorted random sample of an image's values, or all of them if there are few.
 

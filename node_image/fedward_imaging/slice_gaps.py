@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,6 +18,8 @@ _MIN_OVERLAP = 0.5
 """Share of the smaller of two slices that the other must cover, if both show one structure."""
 _MIN_VOXELS = 4
 """The fewest voxels that two slices of one structure share. Specks may cover each other by chance."""
+_UNUSUAL_SHARE = 0.05
+"""A gap shows another tissue if its median lies among this share of a structure's darkest or brightest voxels."""
 
 
 def skipped_slices_axis(mask: NDArray[np.bool_]) -> int | None:
@@ -37,9 +40,17 @@ def skipped_slices_axis(mask: NDArray[np.bool_]) -> int | None:
     return gaps.index(max(gaps)) if max(gaps) >= _MIN_GAPS else None
 
 
-def has_skipped_slices(mask: NDArray[np.bool_], is_ignored: NDArray[np.bool_]) -> bool:
-    """Return whether a mask repeatedly has empty slices between drawn ones, not counting ignored slices."""
-    if skipped_slices_axis(mask) is None:
+def has_skipped_slices(
+    mask: NDArray[np.bool_], is_ignored: NDArray[np.bool_], image: NDArray[np.float32] | None = None
+) -> bool:
+    """Return whether a mask repeatedly has empty slices between drawn ones, not counting ignored slices.
+
+    With its `image` (channels, X, Y, Z), separate structures in a row, such as discs, are told from a skipped one.
+    """
+    axis = skipped_slices_axis(mask)
+    if axis is None:
+        return False
+    if image is not None and any(_ends_at_gaps(mask, channel, axis) for channel in image):
         return False
     known = np.ix_(*(slices_with(~is_ignored, axis) for axis in range(3)))
     return skipped_slices_axis((mask | is_ignored)[known]) is not None
@@ -96,6 +107,21 @@ def _count_gaps(slices: NDArray[np.bool_]) -> int:
         return 0
     cuts = sum(show_one_structure(slices[drawn[index]], slices[drawn[index + 1]]) for index in before_gaps)
     return cuts if 2 * cuts > len(before_gaps) else 0
+
+
+def _ends_at_gaps(mask: NDArray[np.bool_], channel: NDArray[np.float32], axis: int) -> bool:
+    """Return whether the scan shows another tissue in most of a mask's gaps than on both sides of them."""
+    masks, values = np.moveaxis(mask, axis, 0), np.moveaxis(channel, axis, 0)
+    votes = []
+    for lower, upper in pairwise(np.flatnonzero(slices_with(mask, axis)).tolist()):
+        if upper - lower == 1:
+            continue
+        shared = masks[lower] & masks[upper]
+        if shared.any():
+            drawn = np.concatenate([values[lower][shared], values[upper][shared]])
+            low, high = np.quantile(drawn, [_UNUSUAL_SHARE, 1 - _UNUSUAL_SHARE])
+            votes.append(not low <= np.median(values[(lower + upper) // 2][shared]) <= high)
+    return 2 * sum(votes) > len(votes)
 
 
 def show_one_structure(one: NDArray[np.bool_], other: NDArray[np.bool_]) -> bool:

@@ -65,7 +65,7 @@ def _count_differences(root: Path, plan: Plan, site: str, key: bytes, cohort: Co
     make_selection = Selection.for_job if plan.model.is_built_in else Selection.for_program
     # Near-duplicates only affect a split that is drawn anew.
     selection = replace(make_selection(plan, is_external=plan.is_external(site)), searches_near_copies=False)
-    dataset = open_dataset(root, selection)
+    dataset = open_dataset(root, replace(selection, refuses_misreadings=False))
     return count_differences(dataset.check(recorded_reader(dataset.channels)), key, cohort)
 
 

@@ -78,6 +78,22 @@ class Strays(NamedTuple):
     numbers: tuple[int, ...] = ()
 
 
+class Signs(NamedTuple):
+    """What one case shows about whether its dataset is read as it was meant.
+
+    Attributes:
+        has_label: its mask marks something.
+        is_filled: its mask has the same label in every voxel.
+        skips_slices: its mask repeatedly has empty slices within a structure, and the dataset does not declare that.
+        shifted_channels: the channels that look like a CT whose intercept was not applied, or was applied twice.
+    """
+
+    has_label: bool = False
+    is_filled: bool = False
+    skips_slices: bool = False
+    shifted_channels: tuple[str, ...] = ()
+
+
 class LesionLabels(NamedTuple):
     """The labels of a classified case's mask, and the names of those that make up the lesion."""
 
@@ -189,6 +205,7 @@ class Notice:
         setting: the line of dataset.json, or the files, that the remedy refers to.
         alternatives: the statements that `message` joins, if each of the cases has only some of them.
         is_about_unread_file: a file that may declare patients or a split cannot be read, which concerns programs too.
+        misread_targets: the targets that cannot be predicted until the dataset follows the remedy.
     """
 
     code: str
@@ -199,6 +216,7 @@ class Notice:
     setting: str = ""
     alternatives: tuple[str, ...] = ()
     is_about_unread_file: bool = field(default=False, compare=False)
+    misread_targets: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def remedy_without_setting(self) -> str:
@@ -244,6 +262,8 @@ class Folder:
         label_values: the labels to segment with their values in a written label map, in painting order.
         overlapping: whether a voxel can have several labels. For masks, only a scan's `legend` shows if one does.
         missing_is_empty: the site declares that a missing mask or segment means that the label is absent.
+        names_labels: dataset.json names the labels, and so declares which value is the background.
+        has_complete_masks: the site declares that a slice without any label is background.
         stray_masks: the paths within the dataset of the masks that are named after no scan.
         test_cases: the scans without labels that dataset.json lists for testing; they are never read.
         root: the dataset's folder.
@@ -282,6 +302,8 @@ class Folder:
     label_values: Mapping[str, int] = field(default_factory=dict)
     overlapping: bool = False
     missing_is_empty: bool = False
+    names_labels: bool = False
+    has_complete_masks: bool = False
     stray_masks: tuple[str, ...] = ()
     test_cases: tuple[Case, ...] = ()
     root: Path | None = None
@@ -370,6 +392,7 @@ class Checked(Generic[T]):
         lesion_box: the start and the stop of the classified lesion along each axis; empty without a lesion.
         meaning_digest: a hash of the channels' names and of the mask by the names of its labels.
         spacing: the size of the voxels, as a text.
+        unnamed: the values, colours or segments without a name that make the case unusable.
     """
 
     case: Case
@@ -387,6 +410,8 @@ class Checked(Generic[T]):
     lesion_box: tuple[tuple[int, int], ...] = ()
     meaning_digest: str = ""
     spacing: str = ""
+    signs: Signs = field(default_factory=Signs)
+    unnamed: frozenset[str] = frozenset()
 
     @property
     def content(self) -> tuple[str | None, str | None, str]:

@@ -126,6 +126,11 @@ class Description:
     selecting_columns: Annotated[FlagsByColumn, Field(alias="selectingColumns")] = field(default_factory=dict)
 
     @property
+    def has_complete_masks(self) -> bool:
+        """Whether "emptySlices" states its default, which settles that masks with gaps are meant that way."""
+        return "emptySlices" in self.document and not self.skips_slices
+
+    @property
     def lists_cases(self) -> bool:
         """Whether dataset.json locates the scans by path patterns or by a table, so that no layout is guessed."""
         return bool(self.scan_paths or self.case_tables)

@@ -39,6 +39,8 @@ def with_lesions(classified: Folder, lesion: str, layout: str) -> Folder:
     return replace(
         classified,
         cases=tuple(cases),
+        names_labels=segmented.names_labels,
+        has_complete_masks=segmented.has_complete_masks,
         unused={path: why for path, why in classified.unused.items() if path not in read},
         notices=classified.notices + tuple(each for each in segmented.notices if each.code in _ABOUT_MASKS),
     )

@@ -7,9 +7,10 @@ import unicodedata
 from collections.abc import Iterable, Sequence
 
 from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
-from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.plan import Data
+from fedward_protocol.plan import Data, Plan
+from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 UNNAMED_CHANNEL = "image"
@@ -44,6 +45,18 @@ def wanted_channels(data: Data) -> tuple[str, ...]:
         remedy = f"for a dataset that repeats the name, write {', '.join(distinct_channels(channels))}"
         raise RefusedError(Reason.MODALITY_MISSING, "data.modalities names the same modality twice", remedy)
     return channels
+
+
+def ct_channels(plan: Plan) -> tuple[str, ...]:
+    """Return the channels that a job reads as CT: by their name, or by the window of a channel without a name."""
+    found = []
+    for name, scaling in zip(wanted_channels(plan.data), normalization_of(plan), strict=False):
+        is_of_eight_bits = (scaling.lower, scaling.upper) == (0, 255)
+        # A window that begins below 0 or ends below bone suits neither MRI nor radiographs.
+        is_of_ct = scaling.method == "window" and not is_of_eight_bits and (scaling.lower < 0 or scaling.upper < 850)
+        if is_ct(name) or (name == UNNAMED_CHANNEL and is_of_ct):
+            found.append(name)
+    return tuple(found)
 
 
 def missing_channels(absent: Iterable[str], own: Sequence[str], offered: Iterable[str]) -> RefusedError:

@@ -37,6 +37,14 @@ class OnlyClassesError(ExplainedError):
     """A folder is opened for a segmentation, but has classes instead of masks."""
 
 
+class UnnamedLabelError(RefusedError):
+    """A mask has values, colours or segments that are no label of its dataset. `unnamed` must stay at the site."""
+
+    def __init__(self, cause: str, remedy: str, unnamed: Iterable[object]) -> None:
+        super().__init__(Reason.LABEL_CONVENTION, cause, remedy)
+        self.unnamed = frozenset(map(str, unnamed))
+
+
 @dataclass(frozen=True, slots=True)
 class OfferedDescription:
     """One way to read a folder, with the fields of dataset.json that describe it.

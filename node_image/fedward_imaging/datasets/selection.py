@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.names import ct_channels, wanted_channels
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data, Evaluation, Plan, Script, Training
@@ -36,6 +36,9 @@ class Selection:
         joins_near_copies: A drawn split keeps near-duplicates together. A private job must not: one patient's scan
             would decide whether others train or are scored, and the noise covers only that patient's own contribution.
         min_cases: The `minCases` of the hospital's policy, to which `data.fitSplit` fits the drawn groups.
+        ct_channels: The channels that the job clips to a window of Hounsfield units, whatever their names.
+        refuses_misreadings: False if a refusal would prevent nothing, because the job has begun, or because a program
+            reads the files by itself.
     """
 
     data: Data = field(default_factory=lambda: Data(dataset="checked"))
@@ -50,6 +53,8 @@ class Selection:
     joins_near_copies: bool = True
     searches_near_copies: bool = True
     min_cases: int = 0
+    ct_channels: tuple[str, ...] = ()
+    refuses_misreadings: bool = True
 
     @property
     def fits_split_to_classes(self) -> bool:
@@ -80,6 +85,7 @@ class Selection:
             joins_near_copies=not may_be_private(plan.training, plan.evaluation, plan.model.script),
             searches_near_copies=not is_external,
             min_cases=min_cases,
+            ct_channels=ct_channels(plan),
         )
 
     @classmethod

@@ -81,7 +81,7 @@ def open_if_known(root: Path, data: Data) -> Dataset | None:
     wanted = data.wanted_classes
     for targets in [wanted, None] if wanted else [None]:
         try:
-            return open_dataset(root, Selection(data, targets=targets))
+            return open_dataset(root, Selection(data, targets=targets, refuses_misreadings=False))
         except RefusedError as refused:
             if isinstance(refused, UnreadableOptOutsError) or refused.reason is Reason.MALFORMED:
                 raise
@@ -89,7 +89,7 @@ def open_if_known(root: Path, data: Data) -> Dataset | None:
     if name := _file_that_holds_out(root):
         raise RefusedError(reason, f"{name} holds out cases, which cannot be kept from the program: {cause}")
     has_files = reason not in (Reason.DATASET_EMPTY, Reason.DATASET_UNREADABLE)
-    if has_files and (dataset := open_without_labels(root, Selection(data))):
+    if has_files and (dataset := open_without_labels(root, Selection(data, refuses_misreadings=False))):
         return dataset
     _log.warning("the program alone decides on patients and splits, because Fedward finds no cases: %s", cause)
     return None

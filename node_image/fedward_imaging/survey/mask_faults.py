@@ -9,7 +9,7 @@ from statistics import mode
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.cases import Notice, notice_about
+from fedward_imaging.datasets.cases import Folder, Notice, notice_about
 from fedward_imaging.survey.drawings import Drawing
 from fedward_imaging.survey.edges import better_fit
 from fedward_imaging.survey.statistics import MeasuredCase
@@ -40,7 +40,7 @@ _Drawn = Sequence[tuple[MeasuredCase, Drawing]]
 
 
 def mask_faults(
-    labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase], *, skips_slices: bool = False
+    folder: Folder, labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]
 ) -> Iterator[Notice]:
     """Yield warnings about masks that look faulty, such as unfilled outlines or labels on blank parts of a scan.
 
@@ -60,12 +60,13 @@ def mask_faults(
         "over a tenth of a label lies in slices, rows or columns where the scan is blank",
         f"{_LOOK} The scan may be incomplete, or the mask shifted or flipped.",
     )
-    yield from _about(
-        where(lambda drawing: drawing.skips_slices),
-        NoticeCode.SLICES_SKIPPED,
-        "a label has empty slices between annotated ones, which the model would learn as negatives",
-        _DRAW_ALL_LABELS if skips_slices else _DECLARE_SKIPPED,
-    )
+    if not folder.has_complete_masks:
+        yield from _about(
+            where(lambda drawing: drawing.skips_slices),
+            NoticeCode.SLICES_SKIPPED,
+            "a label has empty slices between annotated ones, which the model would learn as negatives",
+            _DRAW_ALL_LABELS if folder.skips_slices else _DECLARE_SKIPPED,
+        )
     yield from _about(
         where(lambda drawing: drawing.is_outline),
         NoticeCode.OUTLINES_UNFILLED,

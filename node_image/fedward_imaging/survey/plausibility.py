@@ -16,7 +16,7 @@ from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults
 from fedward_imaging.survey.measurements import Measurement
 from fedward_imaging.survey.scales import SPECK_RATIO, find_specks, size_in_voxels
-from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
+from fedward_imaging.survey.statistics import MeasuredCase, counts_as_ct, lies_before, percentile
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO
 from fedward_protocol.datasets.notices import NoticeCode
@@ -43,21 +43,25 @@ A large lesion can fill over half of an ultrasound image, at ten times the media
 _Cases = Sequence[MeasuredCase]
 
 
-def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str], cases: _Cases) -> list[Notice]:
+def implausible(
+    folder: Folder, channels: Sequence[str], targets: Sequence[str], cases: _Cases, min_cases: int
+) -> list[Notice]:
     """Return warnings about implausible intensities, masks, spacings and sizes of a dataset's cases.
 
     The cases must be all 2D or all 3D. `targets` are the labels that the model is to learn.
     """
     if not cases:
         return []
-    notices = [notice for index, name in enumerate(channels) for notice in _intensities(name, index, cases)]
+    notices: list[Notice] = []
+    for index, name in enumerate(channels):
+        notices += _intensities(folder, name, index, cases, min_cases)
     notices += _damage(channels, cases)
     notices += _copied_channels(channels, cases)
     if folder.has_masks:
         notices += _labels(folder, targets, cases)
         notices += _coverage(cases)
         notices += _specks(list(folder.label_values), targets, cases)
-        notices += mask_faults(targets, channels, cases, skips_slices=folder.skips_slices)
+        notices += mask_faults(folder, targets, channels, cases)
         notices += _spacing(cases)
     notices += _masks_among_scans(cases)
     if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
@@ -70,19 +74,19 @@ def _about(cases: _Cases, code: NoticeCode, message: str, remedy: str) -> tuple[
     return notice_about([case.name for case in cases], code, message, remedy)
 
 
-def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
+def _intensities(folder: Folder, name: str, index: int, cases: _Cases, min_cases: int) -> Iterator[Notice]:
     cases = [case for case in cases if name not in case.lacks]
     scales = {scale: [case for case in cases if case.measurement.channels[index].scale is scale] for scale in Scale}
     message = f"channel {name} has the same value in every voxel"
     remedy = "Export it again, or leave the channel out of data.modalities."
     yield from _about(scales[Scale.CONSTANT], NoticeCode.CHANNEL_CONSTANT, message, remedy)
-    if is_ct(name):
+    if counts_as_ct(folder, name, index, cases, min_cases):
         remedy = (
             "If it is a CT, convert it again with RescaleSlope and RescaleIntercept and without a window; "
             "otherwise rename the channel, so that it is not clipped like one."
         )
         for scale, evidence in _NOT_HOUNSFIELD.items():
-            message = f"channel {name} is named as a CT, but does not look like Hounsfield units: {evidence}"
+            message = f"channel {name} is read as a CT, but does not look like Hounsfield units: {evidence}"
             yield from _about(scales[scale], NoticeCode.NOT_HOUNSFIELD, message, remedy)
     else:
         message = (

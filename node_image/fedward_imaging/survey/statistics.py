@@ -11,7 +11,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL
 from fedward_imaging.datasets.regions import share_values
+from fedward_imaging.hounsfield import Scale
 from fedward_imaging.survey.measurements import Measurement
 from fedward_imaging.survey.scales import find_specks, judge_image_sizes
 from fedward_protocol.datasets.channels import is_ct
@@ -65,7 +67,7 @@ def summarise(
         holders = [case for case in cases if name not in case.lacks]
         is_rare = _patients(holders) < min_cases
         if not is_rare:
-            channel, is_foreground = _channel(name, index, holders, min_cases)
+            channel, is_foreground = _channel(folder, name, index, holders, min_cases)
             measured.append(channel)
             if folder.label_values and not is_foreground:
                 of_whole_scans.append(name)
@@ -132,10 +134,26 @@ def _patients(cases: Iterable[MeasuredCase]) -> int:
     return len({case.patient for case in cases})
 
 
-def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> tuple[ChannelStatistics, bool]:
+def counts_as_ct(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
+    """Return whether a channel is named as a CT, or has no name and is segmented in Hounsfield units.
+
+    Fewer than `min_cases` patients with other scans do not change the result, because it leaves the site.
+    """
+    if is_ct(name):
+        return True
+    if name != UNNAMED_CHANNEL or not folder.has_masks:
+        return False
+    evident = [case for case in cases if case.measurement.channels[index].scale is Scale.HOUNSFIELD]
+    others = [case for case in cases if not case.measurement.channels[index].scale.fits_ct]
+    return 2 * len(evident) > len(cases) and _patients(others) < max(min_cases, 1)
+
+
+def _channel(
+    folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int
+) -> tuple[ChannelStatistics, bool]:
     """Return a channel's intensities, and whether they are those within the labels instead of those of whole scans."""
     calibrated = [case for case in cases if case.measurement.channels[index].scale.fits_ct]
-    hounsfield = is_ct(name) and 2 * len(calibrated) > len(cases)
+    hounsfield = counts_as_ct(folder, name, index, cases, min_cases) and 2 * len(calibrated) > len(cases)
     # One scan without its intercept would widen the window of all sites.
     usable = calibrated if hounsfield else cases
     labelled = [case for case in usable if case.measurement.channels[index].labelled]

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from fedward_autoconfig.spec.draft import show_size
 from fedward_imaging.boxes import bounding_box
 from fedward_imaging.damage.faults import Fault, faults_of, faults_of_crop
-from fedward_imaging.datasets.names import UNNAMED_CHANNEL, wanted_channels
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL, ct_channels, wanted_channels
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.hounsfield import Scale, scale_of
 from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
@@ -108,7 +108,7 @@ def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization,
             return ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
         return None
     found = f"values from {values.min():.4g} to {values.max():.4g}"
-    if is_ct(name):
+    if name in ct_channels(plan):
         remedy = "if it is a CT, convert it again with its intercept and without a window"
         text = f"channel {name} does not look like Hounsfield units, with {found}; {remedy}"
         return None if scale.fits_ct else ScanNote.of(NoticeCode.NOT_HOUNSFIELD, text)

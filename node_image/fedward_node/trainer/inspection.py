@@ -100,8 +100,8 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
         found = survey(
             data, layout=layout, threads=reading_threads(), min_cases=min_cases, any_task=True, may_lack_channels=True
         )
-    except RefusedError:
-        return Report(inspect(data, layout))  # with the obstacle
+    except RefusedError as refused:
+        return Report(inspect(data, layout), refusal=refused.detail)  # with the obstacle
     warnings: Counter[str] = Counter()
     for notice in found.notices:
         if notice.code not in _OF_OPT_OUTS:

@@ -214,7 +214,8 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
     if report.opt_outs and report.opt_outs.lines is None and report.opt_outs.message:
         return _failed(before, Problem(reasons.OPT_OUTS_UNREADABLE, report.opt_outs.message), at)
     if found.obstacle is not None:
-        return _failed(before, Problem(found.obstacle, found.summary()), at)
+        message = f"{found.summary()}: {report.refusal}" if report.refusal else found.summary()
+        return _failed(before, Problem(found.obstacle, message), at)
     return InspectedDataset(
         name=before.name,
         basis=before.basis,

@@ -39,7 +39,7 @@ from fedward_protocol.classifier import (
     refusal_of_privacy,
     refusal_of_volumes,
 )
-from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.dinov2_sizes import COLOURS
 from fedward_protocol.networks.row import WholeBackbone
@@ -206,7 +206,8 @@ def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
 
 def _normalization(name: str, pool: CombinedStatistics, *, has_lesion: bool) -> tuple[dict[str, Any], str]:
     found = [each for site in pool.sites.values() for each in site.channels if channel_name(each.name) == name]
-    if found and all(each.hounsfield for each in found):
+    # The window for soft tissue hides lungs and bone, so a channel without a name does not get it.
+    if found and is_ct(name) and all(each.hounsfield for each in found):
         if has_lesion:
             return {
                 "method": "zscore"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_names
@@ -45,6 +45,7 @@ def names_show_positive(first: str, second: str) -> bool:
 def _classes_at_sites(name: str, pool: CombinedStatistics) -> list[str]:
     """Return the classes of the target `name` at all sites, each in the spelling of the largest site that has it."""
     found: dict[str, str] = {}
+    by_site: dict[str, set[str]] = {}
     for site, statistics in pool.sites.items():
         target = statistics.target(name)
         if target is None:
@@ -55,6 +56,8 @@ def _classes_at_sites(name: str, pool: CombinedStatistics) -> list[str]:
             )
         for each in target.classes:
             found.setdefault(class_name(each.name), each.name)
+        by_site[site] = {class_name(each.name) for each in target.classes}
+    _check_common_spelling(name, by_site, found)
     if len(found) < 2:
         raise ConfigurationError(
             f"{name} needs two classes with several patients each, and the sites have: {show_names(found.values())}; "
@@ -63,6 +66,28 @@ def _classes_at_sites(name: str, pool: CombinedStatistics) -> list[str]:
     if len(found) > MOST_CLASSES:
         raise ConfigurationError(f"{name} has {len(found)} classes, but the limit is {MOST_CLASSES}; merge some")
     return list(found.values())
+
+
+def _check_common_spelling(target: str, by_site: Mapping[str, set[str]], names: Mapping[str, str]) -> None:
+    """Refuse sites with several classes each that share none, also not through a third site.
+
+    A site with a single class shows nothing, because it may have only healthy controls.
+    """
+    several = {site: classes for site, classes in by_site.items() if len(classes) > 1}
+    if not several:
+        return
+    first = next(iter(several))
+    linked = set(several[first])
+    while joining := [classes for classes in several.values() if classes & linked and not classes <= linked]:
+        linked.update(*joining)
+    for site, classes in several.items():
+        if classes.isdisjoint(linked):
+            own, other = (show_names(names[key] for key in sorted(several[each])) for each in (first, site))
+            raise ConfigurationError(
+                f"{target} has the classes {own} at {first}, and {other} at {site}, which has none in common with it; "
+                'if they mean the same, map one site\'s cells with "cellValues" in its dataset.json, or rename its '
+                "folders. If all are different classes, list them in data.targets, or with --target NAME=A,B,C,D"
+            )
 
 
 def _ordered(classes: Iterable[str]) -> list[str]:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from itertools import combinations
 
+from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.labels import label_name
@@ -162,6 +163,8 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: 
     if others := tuple(site for site in sites if site not in calibrated):
         message = f"channel {name} is in Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
         remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
+        if not is_ct(name):
+            remedy = "If all of these scans are CT, name the channel CT in every dataset.json."
         yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
     # Whole scans are comparable only with each other, as in a study without masks.
     compared = {site: each for site, each in calibrated.items() if statistics[site].describes_foreground(each)}

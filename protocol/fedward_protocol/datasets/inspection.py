@@ -38,6 +38,7 @@ NO_RECORD = "off"
 
 LONGEST_OPT_OUT_MESSAGE = 1000
 
+_LONGEST_REFUSAL = 500
 _LATER_FIELDS = ("targets", "incomplete_channels", "layers", "image_sizes", "whole_scan_channels")
 _FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _MAX_UNPACKED_BYTES = 1 << 19
@@ -134,6 +135,7 @@ class Report:
         declared_split: the patients by the dataset's own split.
         size: the number and size of the scans, if no statistics were requested.
         content_digest: a hash of all cases with their scans and labels.
+        refusal: the cause and the remedy of the inspection's obstacle, without names. It stays at the hospital.
     """
 
     inspection: Inspection
@@ -146,6 +148,7 @@ class Report:
     declared_split: DeclaredSplit | None = None
     size: DatasetSize | None = None
     content_digest: str | None = None
+    refusal: str = ""
 
     def parts(self) -> list[str]:
         """Serialise the report, and cut the text into pieces that each fit a Kubernetes termination message.
@@ -154,6 +157,9 @@ class Report:
         """
         text = f"{self.inspection.write()}\n{json.dumps(dict(self.warnings))}\n"
         packed = pack_statistics(self.statistics) if self.statistics else ""
+        if self.inspection.obstacle:
+            # There are no statistics then.
+            packed = " ".join(self.refusal.split())[:_LONGEST_REFUSAL]
         groups = "" if self.patients is None else f"\n{json.dumps([self.patients, self.small_groups])}"
         if self.opt_outs is not None:
             groups = (groups or "\n") + f"\n{json.dumps(self.opt_outs.model_dump(exclude_defaults=True))}"
@@ -184,6 +190,8 @@ class Report:
             opt_outs = OptOutCheck.model_validate_json(fifth)
         except ValueError:
             opt_outs = None
+        if inspection.obstacle:
+            return cls(inspection, opt_outs=opt_outs, refusal=third[:_LONGEST_REFUSAL])
         try:
             patients, codes = TypeAdapter(tuple[Count, tuple[str, ...]]).validate_json(fourth)
         except ValueError:

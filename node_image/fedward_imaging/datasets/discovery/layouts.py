@@ -111,6 +111,8 @@ def _labelled(root: Path, description: Description, files: list[Path], wanted: s
         declares_order=bool(class_order),
         overlapping=share_values(folder.labels) or any(map(has_layers, folder.cases)),
         missing_is_empty=description.missing_is_empty,
+        names_labels=bool(description.labels),
+        has_complete_masks=description.has_complete_masks,
         root=root,
         description=description.folder / DESCRIPTION if description.document else None,
         notices=folder.notices + _stored_twice(folder, files) + _not_applied(folder, description),

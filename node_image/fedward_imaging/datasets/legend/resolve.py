@@ -43,6 +43,8 @@ def with_legend(folder: Folder, description: Description, files: Sequence[Path])
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if the files are no masks, or a tool's label file cannot be used.
     """
+    if description.background:
+        folder = replace(folder, cases=tuple(_with_background(case, description.background) for case in folder.cases))
     paths = [case.label.path for case in folder.cases if case.label]
     if not paths or (not folder.labels and folder.format in LISTED_FORMATS):
         return folder
@@ -71,6 +73,11 @@ def _for_all(folder: Folder, legend: Legend, background: int = 0) -> Folder:
 
 def _with(case: Case, legend: Legend, background: int = 0) -> Case:
     return replace(case, label=replace(case.label, legend=legend, background=background)) if case.label else case
+
+
+def _with_background(case: Case, background: int) -> Case:
+    """Give the declared background to a case's masks of single labels."""
+    return replace(case, masks={name: replace(mask, background=background) for name, mask in case.masks.items()})
 
 
 def _by_name_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path]) -> Folder | None:

@@ -236,10 +236,7 @@ def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Descrip
 
 
 def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Description) -> tuple[Notice, ...]:
-    """Return the warnings about unused columns and unclear cells in the first table of `reading`.
-
-    Further tables are not checked, because they have the same columns.
-    """
+    """Return the warnings about unclear cells, and about the unused columns of the first table of `reading`."""
     table = reading.tables[0]
     pairs = zip(reading.cases, index.scans, strict=False)
     # The patients that only join the views of a study do not count as given.
@@ -247,7 +244,7 @@ def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Des
     cases = [case for case in cases if case.table == table.path]
     unused = [column for column, name in enumerate(table.columns) if name in reading.columns.get("unused", ())]
     notices = unused_column_notices(table, unused, cases)
-    return notices + unclear_cell_notices(table, reading.wanted, cases, description)
+    return notices + unclear_cell_notices(reading.tables, reading.wanted, reading.cases, description)
 
 
 def _uses(

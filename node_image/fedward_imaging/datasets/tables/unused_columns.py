@@ -10,6 +10,7 @@ import math
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from fedward_imaging.datasets.cases import Case, Notice, notice_about
 from fedward_imaging.datasets.description import Description
@@ -32,6 +33,8 @@ _CHANCE = 1e-3
 """The significance level for the finding that rows with the same value in a column also have the same class."""
 _CODE = re.compile(r"[^\W\d_]+[\W_]?\d{2,}[\w.-]*")
 _MANY_BLANKS = 0.1
+_TICKS = frozenset(("1", "x", "y", "yes", "ja", "true", "+", "pos", "positive", "present"))
+"""The cells that mark a finding in a column whose other cells are left blank."""
 
 
 def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[Case]) -> tuple[Notice, ...]:
@@ -59,42 +62,58 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
 
 
 def unclear_cell_notices(
-    table: Table, wanted: Wanted, cases: Sequence[Case], description: Description
+    tables: Sequence[Table], wanted: Wanted, cases: Sequence[Case], description: Description
 ) -> tuple[Notice, ...]:
     """Warn about -1 and blank cells in a target's column, unless dataset.json declares what they mean.
 
     By default -1 is a class of its own, and a blank is unknown. Often they mean "uncertain" and "not found" instead.
+    The target counts as misread if -1 is a third value, or if the blanks are its only negatives.
     """
-    rows = {row.line: row for row in table.rows}
     uncertain: dict[str, list[str]] = {}
     blank: dict[str, list[str]] = {}
+    without_negatives: dict[str, list[str]] = {}
     for target, classes in wanted.items():
-        column = columns.target_column(table, target)
-        by_value = defaultdict(list)
-        for case in cases:
-            by_value[class_name(rows[case.lines[0]].cells[column])].append(case.name)
+        by_value = _cases_by_cell(tables, target, cases)
         values = {value for value in by_value if columns.class_in(value)}
         declared = columns.meanings(target, description)
+        blanks = by_value.get("", [])
+        has_many_blanks = len(blanks) >= max(1, _MANY_BLANKS * sum(map(len, by_value.values())))
         # Of only -1 and 1, the first is "no".
-        is_third = "-1" in values and (len(values) > 2 or "" in by_value) and _are_numbers(values)
+        is_third = "-1" in values and (len(values) > 2 or has_many_blanks) and _are_numbers(values)
         if is_third and "-1" not in declared and (not classes or "-1" in classes):
             uncertain[target] = by_value["-1"]
         are_flags = values <= {"-1", "0", "1"} or len(values) == 1
-        if are_flags and "" not in declared and len(by_value.get("", ())) >= max(1, _MANY_BLANKS * len(cases)):
-            blank[target] = by_value[""]
-    return notice_about(
-        _all_of(uncertain),
-        NoticeCode.CELLS_UNCLEAR,
-        f"-1 often means uncertain, and counts as a class of its own in {listed(uncertain)}",
-        'Give the class that it stands for in dataset.json, such as "1" or "-1", or leave these cells out with:',
-        setting("cellValues", {"-1": None}),
-    ) + notice_about(
-        _all_of(blank),
-        NoticeCode.CELLS_UNCLEAR,
-        f"blank cells often mean that nothing was found, and count as unknown in {listed(blank)}",
-        "Give the class that they stand for in dataset.json, or null if they are unknown:",
-        setting("cellValues", {"": "0"}),
+        if are_flags and has_many_blanks and "" not in declared:
+            meant = {class_name(declared.get(value, "" if value == "-1" else value)) for value in values} - {""}
+            are_all_positive = bool(meant) and meant <= _TICKS
+            (without_negatives if are_all_positive else blank)[target] = blanks
+
+    remedy = "Give the class that such a cell stands for in dataset.json, or null if it is unknown, as in:"
+    meanings: dict[str, str | None] = {"": "0"} if blank or without_negatives else {}
+    line = setting("cellValues", meanings | ({"-1": None} if uncertain else {}))
+    kinds = (
+        (uncertain, "-1 often means uncertain, and would be a class of its own in"),
+        (without_negatives, "blank cells often mean that nothing was found, and there is no other negative in"),
+        (blank, "blank cells often mean that nothing was found, and count as unknown in"),
     )
+    notices = []
+    for found, statement in kinds:
+        message = f"{statement} {listed(found)}"
+        for notice in notice_about(_all_of(found), NoticeCode.CELLS_UNCLEAR, message, remedy, line):
+            notices.append(notice if found is blank else replace(notice, misread_targets=tuple(found)))
+    return tuple(notices)
+
+
+def _cases_by_cell(tables: Sequence[Table], target: str, cases: Sequence[Case]) -> dict[str, list[str]]:
+    """Return the names of the cases by the text of their cell in a target's column."""
+    by_value = defaultdict(list)
+    for table in tables:
+        column = columns.target_column(table, target)
+        rows = {row.line: row for row in table.rows}
+        for case in cases:
+            if case.table == table.path:
+                by_value[class_name(rows[case.lines[0]].cells[column])].append(case.name)
+    return dict(by_value)
 
 
 def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Case]) -> tuple[Notice, ...]:

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import MOST_LABELS, Strays, Volume
 from fedward_imaging.datasets.legend.declared import colour_text
+from fedward_imaging.datasets.refusals import UnnamedLabelError
 from fedward_imaging.datasets.voxels.census import VISIBLE, Census, is_near, take_census
 from fedward_imaging.datasets.voxels.shades import (
     WHITES,
@@ -88,6 +89,8 @@ class Decoder:
         if legend.joins_objects:
             return (shades > 0).astype(np.uint8)
         if self._known is None:
+            if not is_colour:
+                shades = _with_background_as_zero(shades, file, volume.background)
             return self._one_label(shades, file)
         if is_colour:
             raise unreadable("a label map is in colour", 'in dataset.json, give "labels" such as {"tumour": "#ff0000"}')
@@ -138,8 +141,8 @@ class Decoder:
         if not distinct_values(shades) <= table.keys():
             census = take_census(shades, is_raster=file.is_raster, is_lossy=file.is_lossy, known=table)
             if foreign := foreign_shades(census, table.keys()):
-                shown = ", ".join(_text(shade, shades) for shade in sorted(foreign[:_NAMED_SHADES]))
-                raise RefusedError(Reason.LABEL_CONVENTION, f"a label map holds {shown}, which no label has", remedy)
+                shown = [_text(shade, shades) for shade in sorted(foreign[:_NAMED_SHADES])]
+                raise UnnamedLabelError(f"a label map holds {', '.join(shown)}, which no label has", remedy, shown)
             shades = self._without_strays(shades, census, table.keys())
         stored = sorted(table)
         return np.array([table[shade] for shade in stored], np.uint16)[np.searchsorted(stored, shades)]

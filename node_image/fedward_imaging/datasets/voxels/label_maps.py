@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Labels, Strays
 from fedward_imaging.datasets.names import is_default_segment_name
+from fedward_imaging.datasets.refusals import UnnamedLabelError
 from fedward_imaging.datasets.voxels.decoding import Decoder, is_black_and_white
 from fedward_imaging.datasets.voxels.shades import distinct_values
 from fedward_imaging.io.alignment import align, restore_cropped
@@ -98,7 +99,7 @@ def _read_segments(file: ImageFile, labels: Labels, undrawn: tuple[str, ...]) ->
         elif label_name(segment.name) != "background" and mask.any():
             cause = 'a segment\'s name matches none of the "labels" in dataset.json'
             remedy = "rename it, or add the label"
-            raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
+            raise UnnamedLabelError(cause, remedy, [segment.name])
     if described < np.count_nonzero(file.values):
         raise RefusedError(
             Reason.LABEL_CONVENTION, "a segmentation has values that belong to no segment", "save it again"

@@ -13,6 +13,7 @@ from fedward_autoconfig.footprint import ScanSize
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Volume
 from fedward_imaging.datasets.incomplete import lacking_channels
 from fedward_imaging.datasets.names import plain_channel
+from fedward_imaging.datasets.refusals import UnnamedLabelError
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.voxels.drawn_slices import DrawnSlices, find_drawn_slices
 from fedward_imaging.datasets.voxels.label_maps import LabelMap, read_label_map
@@ -34,7 +35,7 @@ from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
-_MAX_SHARE_OF_BORDER = 0.75
+_MAX_SHARE_OF_BORDER = 0.9
 _RESAMPLE = (
     'If their positions are right, add "resampleTo": "CHANNEL" to a dataset.json in the folder instead, '
     "with the channel on which the masks for training are drawn"
@@ -115,7 +116,7 @@ def read_lesion(case: Case, channels: Sequence[str]) -> Scan:
     label_map = read_label_map(case, case.lesion.labels)
     if unnamed := label_map.present.difference({0}, *case.lesion.labels.values()):
         cause = f"a mask contains the value {min(unnamed)}, which is not a declared label"
-        raise RefusedError(Reason.LABEL_CONVENTION, cause, 'name every value under "labels" in dataset.json')
+        raise UnnamedLabelError(cause, 'name every value under "labels" in dataset.json', unnamed)
     scan = with_images(label_map, case, channels)
     del label_map
     labels = scan.slices.filled(scan.labels) if scan.slices else scan.labels

@@ -119,7 +119,7 @@ def test_several_values_become_labels_with_a_warning_and_the_background_may_be_w
     for number in NUMBERS:
         write(tmp_path / f"x/{number}.png")
         write(tmp_path / f"y/{number}.bmp", 255 - drawing(number, 127) - drawing(3, 128))
-    assert {"LabelsAssumed", "LabelCoversMost"} <= warnings_of(tmp_path).keys()
+    assert {"LabelsAssumed", "LabelCoversMost"} <= warnings_of(tmp_path, has_begun=True).keys()
     declare(tmp_path, labels={"background": 255, "rim": 128, "cup": 0})
     assert (sizes_of(tmp_path), warnings_of(tmp_path)) == ({"rim": 28, "cup": 12}, {})
 

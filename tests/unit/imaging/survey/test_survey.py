@@ -127,7 +127,7 @@ def test_masks_that_overlap_are_painted_from_large_to_small(tmp_path, organ, ove
     ],
 )
 def test_hounsfield_units_need_both_the_name_and_the_values(tmp_path, channel, change, hounsfield, code):
-    found = survey(site(tmp_path, NAMES[:2], channel=channel, change=change))
+    found = survey(site(tmp_path, NAMES[:1], channel=channel, change=change))
     assert found.statistics.channels[0].hounsfield == hounsfield
     assert [notice.code for notice in found.notices] == ([code] if code else [])
 
@@ -176,7 +176,7 @@ def test_a_name_too_long_for_a_job_is_reported(tmp_path):
         ({"spacing": (1, 1, 5)}, "SpacingDiffers", "1 × 1 × 5 mm at south"),
         ({"mask": liver()[..., 8:9]}, "DimensionsDiffer", "2D at south"),
         ({"channel": "PET"}, "ChannelsDiffer", "pet at south"),
-        ({"change": lambda image: image + 1024}, "IntensitiesDiffer", "not at south"),
+        ({"change": lambda image: image / 500}, "IntensitiesDiffer", "not at south"),
         ({"change": lambda image: image + np.float32(400) * (liver() > 0)}, "IntensitiesDiffer", "540 HU at south"),
     ],
 )
