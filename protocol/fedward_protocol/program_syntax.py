@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from fedward_protocol.plan import Script
@@ -30,3 +30,20 @@ def may_report_epsilon(script: Script) -> bool:
     # The keyword None stands for `**arguments`.
     without = {call.func for call in calls if all(each.arg not in ("epsilon", None) for each in call.keywords)}
     return not (uses and without.issuperset(uses))
+
+
+def asks_for_cases(files: Mapping[str, str]) -> bool:
+    """Return whether a program calls `cases()` on what `connect` returns, or on something named `federation`."""
+    federations = {"federation"}
+    receivers = set()
+    for node in syntax_nodes(Script(files=dict(files))):
+        match node:
+            case ast.Assign(targets=[target], value=ast.Call(func=function)) if _last_name(function) == "connect":
+                federations.add(_last_name(target))
+            case ast.Call(func=ast.Attribute(value=receiver, attr="cases"), args=[]):
+                receivers.add(_last_name(receiver))
+    return not federations.isdisjoint(receivers)
+
+
+def _last_name(node: ast.AST) -> str:
+    return ast.unparse(node).rpartition(".")[2]

@@ -26,7 +26,6 @@ from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
-from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.jobs.site_data import check_command, survey_sites
 from fedward_cli.records import (
     CONFIGURATION,
@@ -50,6 +49,7 @@ from fedward_protocol.networks.table import DEFAULT_FITTED_NETWORK, FALLBACK_SLI
 from fedward_protocol.plan import Network
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.pretrained import PRETRAINED
+from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 

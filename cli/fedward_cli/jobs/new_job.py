@@ -10,13 +10,14 @@ from typing import Any
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.program_files import asks_for_cases, included_paths, program_files
+from fedward_cli.jobs.program_files import included_paths, program_files
 from fedward_cli.jobs.project import ENTRY, project_files
 from fedward_cli.jobs.site_folders import SITES_RULE, as_name
 from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.plan import metric_name
+from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
 

@@ -14,7 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.plan import Plan, Script
 from fedward_protocol.plan.model import INCLUDED_PATH
-from fedward_protocol.program_syntax import parse_source, syntax_nodes
+from fedward_protocol.program_syntax import asks_for_cases, parse_source, syntax_nodes
 
 _ELSEWHERE = "name weights with --set model.initial.file=FILE, and put other such files into an image"
 
@@ -129,19 +129,6 @@ def _imported_files(tree: ast.Module, path: Path, folder: Path) -> Iterator[Path
                 yield from (each for each in (base.with_suffix(".py"), base / "__init__.py") if each.is_file())
 
 
-def asks_for_cases(files: Mapping[str, str]) -> bool:
-    """Return whether a program calls `cases()` on what `connect` returns, or on something named `federation`."""
-    federations = {"federation"}
-    receivers = set()
-    for node in syntax_nodes(Script(files=dict(files))):
-        match node:
-            case ast.Assign(targets=[target], value=ast.Call(func=function)) if _last_name(function) == "connect":
-                federations.add(_last_name(target))
-            case ast.Call(func=ast.Attribute(value=receiver, attr="cases"), args=[]):
-                receivers.add(_last_name(receiver))
-    return not federations.isdisjoint(receivers)
-
-
 def cohort_covers_labels(plan: Plan) -> bool:
     """Return whether a job's cohorts show any change of its labels. A program may take them from any file or column."""
     script = plan.model.script
@@ -157,10 +144,6 @@ def never_asks_for_cases(files: Mapping[str, str]) -> bool:
             case ast.Call(func=ast.Attribute(attr="cases"), args=[]):
                 return False
     return bool(files)
-
-
-def _last_name(node: ast.AST) -> str:
-    return ast.unparse(node).rpartition(".")[2]
 
 
 def files_left_behind(program: Path, script: Script) -> list[str]:

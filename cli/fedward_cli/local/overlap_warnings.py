@@ -9,7 +9,6 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.local.cohorts import SCORED_AFTER_TRAINING
 from fedward_cli.local.overlap import Gap, Overlap, SeenCase, overlap_with_ancestors, overlap_within_run
 from fedward_cli.records import WARNINGS, DataWarning, Problem, Result, Warnings, parse, write_record
@@ -20,6 +19,7 @@ from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
+from fedward_protocol.program_syntax import asks_for_cases
 
 _VERBS = {"training": "trained", "validation": "validated"}
 

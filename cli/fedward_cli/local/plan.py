@@ -18,6 +18,7 @@ from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
 from fedward_cli.jobs.portability import file_notes
+from fedward_cli.jobs.raw_labels import check_numbering
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
@@ -90,7 +91,9 @@ def _data_if_present(job: JobFile) -> SiteData | None:
 
 def _document(job: JobFile) -> dict[str, Any]:
     plan = with_forgotten_sites(job).check_local().plan() if job.policies else job.plan()
-    if not job.policies:
+    if job.policies:
+        check_numbering(job)
+    else:
         job.check_substitutes(plan)
     model = None if _missing_packages(job) else _first_model(job, plan)
     document = plan_with_masking(plan, job.why_unmasked(plan))

@@ -14,11 +14,11 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import cohort_of, key_file
 from fedward_cli.folders.run_data import digests_folder
-from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
+from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.releases import VERSION
 

@@ -20,7 +20,7 @@ from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.guarantees import gaps_in_guarantee
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import gpu_shortage, gpu_warning
-from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
+from fedward_cli.jobs.raw_labels import check_numbering, raw_label_findings
 from fedward_cli.jobs.site_data import (
     near_copies_of_program,
     opt_out_findings,
@@ -100,7 +100,7 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
         check_copies(job.data_folders().values())
         found = job.site_data
         if is_new:  # a begun run continues, with a warning
-            check_bundle_labels(job)
+            check_numbering(job)
             if job.job.spec.built_in_task and job.plan().only_tests:
                 found = survey_for_evaluation(job, view.say)
         with output_folder(folder.out), ExitStack() as after, locked(folder):

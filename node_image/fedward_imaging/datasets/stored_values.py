@@ -37,25 +37,34 @@ def stored_channels(root: Path) -> dict[str, int]:
     return {name: number for number, name in description.channels.items()}
 
 
-def stored_classes(root: Path) -> dict[tuple[str, str], object]:
-    """Return what stands for each class in the files, by the way of numbering and the class.
+def stored_cells(root: Path) -> dict[tuple[str, str], frozenset[str]]:
+    """Return the cells that stand for each class, by column and class; nothing without a declaration."""
+    try:
+        description = find_description(root, walk(root)[0])
+    except RefusedError:  # as in `stored_values`
+        return {}
+    found = {}
+    for column, meanings in description.cell_values.items():
+        for name in filter(None, meanings.values()):
+            cells = (cell for cell, meaning in meanings.items() if class_name(meaning) == class_name(name))
+            found[column, class_name(name)] = frozenset(cells)
+    return found
 
-    A program can take the cells of a table, the order of "classFolders", or the sorted names of the folders, as
-    torchvision's ImageFolder does.
+
+def stored_folders(root: Path) -> dict[tuple[str, str], int]:
+    """Return the position of each class's folder, by the way of ordering them and the class.
+
+    A program can take the order of "classFolders", or sort the names, as torchvision's ImageFolder does.
     """
     try:
         description = find_description(root, walk(root)[0])
     except RefusedError:  # as in `stored_values`
         return {}
-    found: dict[tuple[str, str], object] = {}
-    for column, meanings in description.cell_values.items():
-        for name in filter(None, meanings.values()):
-            cells = {cell for cell, meaning in meanings.items() if class_name(meaning) == class_name(name)}
-            found[f"cells of {column}", class_name(name)] = cells
+    found = {}
     for number, name in enumerate(description.class_folders):
-        found["declared folders", class_name(name)] = number
+        found["declared", class_name(name)] = number
     for number, name in enumerate(sorted(_folder_classes(root, description))):
-        found["sorted folders", class_name(name)] = number
+        found["sorted", class_name(name)] = number
     return found
 
 

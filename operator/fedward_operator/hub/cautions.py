@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -12,14 +11,13 @@ from fedward_autoconfig.classification.targets import names_show_positive
 from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import contradictions
 from fedward_autoconfig.inputs.channels import unused_channels
-from fedward_autoconfig.spec.draft import Choice, show_names
+from fedward_autoconfig.spec.draft import Choice
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 
@@ -47,7 +45,6 @@ def cautions(
     warnings += _nobody_held_out(plan, earlier.plan) if earlier else ()
     warnings += _test_left_out(plan, earlier.plan) if earlier else ()
     known = list(sites)
-    warnings += _other_numbering(plan, known)
     if "auto" not in given.get("model", {}):
         return warnings
     if task:
@@ -72,44 +69,6 @@ def cautions(
             )
         )
     return [*warnings, *_guessed_positives(given, plan, earlier)]
-
-
-def _other_numbering(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
-    """Yield warnings if a job has its own code, and the sites number channels, labels or classes differently."""
-    if plan.model.is_built_in:
-        return
-    channels = defaultdict(set)
-    labels = defaultdict(set)
-    classes = defaultdict(set)
-    for site in sites:
-        for position, channel in enumerate(site.channels):
-            channels[channel.name].add(position)
-        for label in site.labels:
-            labels[label_name(label.name)].add(label.value)
-        for target in site.targets:
-            # Programs usually number the classes that they find in alphabetical order.
-            for position, name in enumerate(sorted(counted.name for counted in target.classes)):
-                classes[class_name(target.name), class_name(name)].add(position)
-
-    by_name = "or read them with federation.cases()"
-    if differing := sorted(name for name, found in channels.items() if len(found) > 1):
-        yield Advice(
-            f"the sites give the channels {', '.join(differing)} different numbers, so a bundle or a program that "
-            "opens the scans itself mixes them up",
-            f"store the channels in the same order at all sites, {by_name}",
-        )
-    if differing := sorted(name for name, found in labels.items() if len(found) > 1):
-        yield Advice(
-            f"the sites give the labels {show_names(differing)} different values, so a bundle or a program that "
-            "opens the masks itself mixes them up",
-            f"give each label the same value at all sites, {by_name}",
-        )
-    if differing := sorted({name for (_, name), found in classes.items() if len(found) > 1}):
-        yield Advice(
-            "the sites report different sets of classes, so a program that numbers those it finds may mix up "
-            f"{show_names(differing)}",
-            f"list the classes in the program, {by_name}",
-        )
 
 
 def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[str]:

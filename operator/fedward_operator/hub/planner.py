@@ -32,6 +32,7 @@ from fedward_operator.hub.duration import estimate
 from fedward_operator.hub.effort import lowered_effort, sites_with_gpu
 from fedward_operator.hub.losses import write_losses
 from fedward_operator.hub.masking import Trainers, why_unmasked
+from fedward_operator.hub.numbering import Numbering, compare_numberings
 from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (
     FieldError,
@@ -229,8 +230,11 @@ class Planner:
             check_substitutes(given, plan, earlier)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])
-        if plan.rounds.count and (lack := lack_of_findings(plan.training_sites, statistics, plan.data)):
-            return Problem(reasons.SPEC_INVALID, lack[:2048])
+        numberings = {site: Numbering.of_statistics(each) for site, each in statistics.items()}
+        mismatches = list(compare_numberings(plan, numberings))
+        lack = lack_of_findings(plan.training_sites, statistics, plan.data) if plan.rounds.count else ""
+        if conflict := lack or ". ".join(str(each) for each in mismatches if each.is_fatal):
+            return Problem(reasons.SPEC_INVALID, conflict[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:
@@ -245,6 +249,7 @@ class Planner:
             files["outlook.json"] = json.dumps(rows)
         doubts = outlook.warnings()
         doubts += cautions(given, plan, earlier, shared.statistics.values())
+        doubts += map(str, mismatches)
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
         if doubts:

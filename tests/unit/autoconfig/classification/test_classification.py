@@ -98,6 +98,22 @@ def test_classes_are_those_of_all_sites_in_the_spelling_of_the_largest():
     )
 
 
+def test_sites_that_share_no_class_stop_until_the_classes_are_listed():
+    sites = (hospital("no", "yes"), hospital("0", "1"))
+    with pytest.raises(UnresolvableError, match="cellValues"):
+        plan_for(*sites)
+
+    listed = {"targets": [{"name": "diagnosis", "classes": ["no", "yes", "0", "1"]}]}
+    assert len(plan_for(*sites, data=listed).data.targets[0].classes) == 4
+
+
+@pytest.mark.parametrize(
+    "classes", [[("a", "b"), ("c", "d"), ("b", "c")], [("a", "b", "c"), ("d",)]], ids=["linked", "controls"]
+)
+def test_sites_may_have_different_classes_if_others_link_them_or_they_have_only_one(classes):
+    assert plan_for(*(hospital(*each) for each in classes)).data.targets[0].classes == ("a", "b", "c", "d")
+
+
 def test_target_on_the_command_line_makes_a_classification(tmp_path):
     job = Request(None, [f"north={tmp_path}"], targets=["diagnosis", "grade=low, high"]).job().job
 

@@ -189,7 +189,7 @@ def with_unnamed_values(scan, mask):
     [(as_ct, "nii", "CtNotDeclared", "channel_names"), (with_unnamed_values, "png", "LabelsAssumed", "labels")],
 )
 def test_the_line_of_a_warning_ends_it(tmp_path, change, ending, code, key):
-    write(tmp_path / "dataset.json", {})
+    write(tmp_path / "dataset.json", {"channel_names": {"0": "venous"}})
     for number in range(6):
         scan, mask = change(*scan_and_mask(number, 3 if ending == "nii" else 2))
         write(tmp_path / f"images/p{number}.{ending}", scan)

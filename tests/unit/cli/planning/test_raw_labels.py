@@ -1,14 +1,18 @@
 """Bundles, and programs that open the masks themselves, need the same label values at all sites."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 from PIL import Image
 from tests.process.in_process import fedward
 
-from fedward_cli.jobs.raw_labels import check_bundle_labels, raw_label_findings
+from fedward_cli.errors import InputError
+from fedward_cli.jobs.raw_labels import check_numbering, raw_label_findings
 from fedward_cli.local.request import Request
+from fedward_imaging.survey import survey
+from fedward_operator.hub.numbering import Numbering, compare_numberings
 
 BUNDLE = Path(__file__).parents[4] / "examples/bundle"
 NORTH = {"background": 0, "liver": 1, "spleen": 2}
@@ -32,24 +36,36 @@ def test_a_bundle_does_not_begin_on_contradictory_labels(tmp_path, south):
 @pytest.mark.parametrize(("south", "warnings"), [(NORTH, 0), ({"Leber": 1, "Milz": 2}, 0), ({"liver": 255}, 1)])
 def test_a_bundle_may_begin_if_no_label_takes_the_value_of_another(tmp_path, south, warnings):
     job = Request(BUNDLE, sites(tmp_path, south)).job()
-    check_bundle_labels(job)
+    check_numbering(job)
     assert len(list(raw_label_findings(job))) == warnings
 
 
-@pytest.mark.parametrize(("reading", "warnings"), [("cases()", 0), ("data.glob('*')", 1)])
-def test_a_program_is_warned_if_it_reads_the_masks_itself(tmp_path, reading, warnings):
-    program = tmp_path / "train.py"
-    program.write_text(f"import fedward\nfederation = fedward.connect({{}})\nfederation.{reading}\n")
-    job = Request(program, sites(tmp_path, SWAPPED)).job()
-    check_bundle_labels(job)
-    assert len(list(raw_label_findings(job))) == warnings
+OWN_FILES = "data.glob('*')"
 
 
-def program_warnings(root, reading="data.glob('*')"):
+def outcome(root, reading=OWN_FILES):
+    """Return the codes for which a program is refused, and those of which it is only warned."""
     program = root / "train.py"
     program.write_text(f"import fedward\nfederation = fedward.connect({{}})\nfederation.{reading}\n")
     job = Request(program, {name: root / "sites" / name for name in ("north", "south")}).job()
-    return [each.warning.code for each in raw_label_findings(job)]
+    try:
+        check_numbering(job)
+    except InputError as error:
+        return re.findall(r"\[(\w+)\]", " ".join(error.messages)), []
+    return [], [each.warning.code for each in raw_label_findings(job)]
+
+
+@pytest.mark.parametrize(
+    ("reading", "expected"),
+    [
+        ("cases()", ([], [])),
+        (OWN_FILES, (["LabelValuesDiffer"], [])),
+        ("data / 'dataset.json'", ([], ["LabelValuesDiffer"])),
+    ],
+)
+def test_a_program_stops_on_swapped_labels_unless_it_may_convert_them(tmp_path, reading, expected):
+    sites(tmp_path, SWAPPED)
+    assert outcome(tmp_path, reading) == expected
 
 
 @pytest.mark.parametrize(
@@ -66,21 +82,27 @@ def program_warnings(root, reading="data.glob('*')"):
         ({"cellValues": {"0": "flat", "1": "round"}}, {"cellValues": {"1": "round", "0": "Flat"}}, []),
     ],
 )
-def test_a_program_is_warned_if_the_sites_declare_other_orders(tmp_path, north, south, codes):
+def test_a_program_stops_if_the_sites_declare_other_orders(tmp_path, north, south, codes):
     for name, description in (("north", north), ("south", south)):
         (tmp_path / "sites" / name).mkdir(parents=True)
         (tmp_path / "sites" / name / "dataset.json").write_text(json.dumps(description))
 
-    assert program_warnings(tmp_path) == codes
-    assert program_warnings(tmp_path, "cases()") == []
+    assert outcome(tmp_path) == (codes, [])
+    assert outcome(tmp_path, "cases()") == ([], [])
 
 
 @pytest.mark.parametrize(("south", "codes"), [(["round", "tall"], ["ClassOrderDiffers"]), (["flat", "round"], [])])
-def test_a_program_is_warned_if_a_missing_class_folder_shifts_the_others(tmp_path, south, codes):
+def test_a_program_stops_if_a_missing_class_folder_shifts_the_others(tmp_path, south, codes):
     for site, classes in (("north", ["flat", "round", "tall"]), ("south", south)):
         for name in classes:
             (tmp_path / "sites" / site / name).mkdir(parents=True)
             for number in range(5):
-                Image.linear_gradient("L").save(tmp_path / "sites" / site / name / f"{name}{number}.png")
+                Image.effect_noise((16, 16), 50).save(tmp_path / "sites" / site / name / f"{name}{number}.png")
 
-    assert program_warnings(tmp_path) == codes
+    assert outcome(tmp_path) == (codes, [])
+    folders = {site: tmp_path / "sites" / site for site in ("north", "south")}
+    plan = Request(tmp_path / "train.py", folders).job().plan()
+    shared = {site: survey(folder, any_task=True).statistics for site, folder in folders.items()}
+    at_hub = compare_numberings(plan, {site: Numbering.of_statistics(each) for site, each in shared.items()})
+    assert [each.code for each in at_hub if each.is_fatal] == codes
+    assert outcome(tmp_path, "classes = ['flat', 'round', 'tall']") == ([], [])

@@ -127,7 +127,7 @@ def test_masks_that_overlap_are_painted_from_large_to_small(tmp_path, organ, ove
     ],
 )
 def test_hounsfield_units_need_both_the_name_and_the_values(tmp_path, channel, change, hounsfield, code):
-    found = survey(site(tmp_path, NAMES[:1], channel=channel, change=change))
+    found = survey(site(tmp_path, NAMES[:2], channel=channel, change=change), has_begun=True)
     assert found.statistics.channels[0].hounsfield == hounsfield
     assert [notice.code for notice in found.notices] == ([code] if code else [])
 
