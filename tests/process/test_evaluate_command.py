@@ -101,7 +101,6 @@ def test_the_score_is_that_of_the_predicted_masks_of_all_cases(bundle, east, tmp
     [
         ({"imageSizeRange": [[8, 8], [18, 18]]}, "ViewAssumed"),
         ({"imageSizeRange": [[8, 8], [18, 18]], "resize": False}, "SizeUnlikeTraining"),
-        ({"resize": False}, "SizeAssumed"),
     ],
 )
 def test_an_evaluation_says_that_the_size_of_the_images_matters(east, tmp_path, training, expected):

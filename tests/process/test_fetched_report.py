@@ -128,7 +128,7 @@ def test_report_and_model_card_repeat_the_jobs_warnings_about_the_data(ran, tmp_
 
     for text in (report.read_text(), report.with_name("model-card.md").read_text()):
         assert ("troubleshooting.md" in text) == bool(message)
-        assert ("SlicesSkipped, with a count of 12" in text) == bool(message)
+        assert ("SlicesSkipped 12" in text) == bool(message)
 
 
 def test_the_records_in_the_status_count_instead_of_a_shortened_summary(ran, tmp_path):
@@ -148,9 +148,11 @@ def test_the_records_in_the_status_count_instead_of_a_shortened_summary(ran, tmp
 def test_report_and_tracker_have_the_same_findings_each_with_its_own_code(ran, tmp_path):
     cluster = Cluster(ran[0], tmp_path / "volume")
     status = cluster.job["status"]
-    summary = "SpacingDiffers (north, south); north: LabelMapEmpty 9, SpacingMixed 5; south: Lab"
+    status["dataWarnings"] = [
+        {"code": "OverlapDiffers", "sites": ["north", "south"]},
+        {"code": "LabelMapEmpty", "sites": ["north"], "count": 9},
+    ]
     status["conditions"] += [
-        {"type": "DatasetsValid", "status": "True", "reason": "WarningsFound", "message": summary},
         {"type": "SettingsChecked", "status": "False", "reason": "SettingsDoubtful", "message": "a channel is unused"},
     ]
 
@@ -160,10 +162,8 @@ def test_report_and_tracker_have_the_same_findings_each_with_its_own_code(ran, t
     findings = read_result(tmp_path / "fetched").findings
     assert read_result(tmp_path / "tracked").findings == findings
     assert {(each.code, *each.sites) for each in findings} >= {
-        ("SpacingDiffers", "north", "south"),
+        ("OverlapDiffers", "north", "south"),
         ("LabelMapEmpty", "north"),
-        ("SpacingMixed", "north"),
-        ("WarningsFound",),
         ("SettingsDoubtful",),
     }
 

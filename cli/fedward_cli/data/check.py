@@ -25,7 +25,7 @@ from fedward_imaging.progress import phase
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.comparison import Difference, compare_sites, solved_by
+from fedward_protocol.datasets.comparison import Difference, compare_sites
 from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
@@ -73,8 +73,6 @@ class CheckReport:
         findings = [each for name, found in surveys.items() for each in of_notices(name, found.notices)]
         # A difference names its datasets in its message.
         findings += [DataFinding(each.as_warning().model_copy(update={"sites": ()})) for each in self.differences]
-        resampled = solved_by(resamples=True, resizes=False)
-        findings = [each.as_fact() if each.warning.code in resampled else each for each in findings]
         merged = by_cause(across_sites(findings, surveys, self.targets))
         tabulated = TABULATED if self.class_table() else ()
         notes = [each for each in merged if not (each.warning.needs_action or each.warning.code in tabulated)]

@@ -78,7 +78,7 @@ class Classes:
         return _compared(copy.cases) == _compared(cases)
 
     def notices(self, parts: Mapping[str, Sequence[Case]], targets: Sequence[str] | None = None) -> Iterator[Notice]:
-        """Yield warnings about classes that are rare in one of the new datasets, or whose share differs between them.
+        """Yield warnings about classes that are rare in one of the new datasets, or that some of them lack.
 
         `parts` holds the cases of each new dataset, by its name. `targets` defaults to all of the dataset.
         """

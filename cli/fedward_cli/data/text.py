@@ -41,9 +41,6 @@ def check_text(report: CheckReport) -> str:
     blocks = [survey_text(str(folder), replace(found, notices=[])) for folder, found in report.surveys.items()]
     if classes := report.class_table():
         blocks.append(f"Training and validation cases\n{textwrap.indent(str(classes), '  ')}")
-        if shares := next((each for each in report.differences if each.code == NoticeCode.CLASS_SHARES_DIFFER), None):
-            note = _row("note", f"{shares.code}: the class proportions differ strongly between the datasets")
-            blocks.append(f"{note}\n{_remedy(shares.remedy)}")
     if not report.differences and sum(found.statistics is not None for found in report.surveys.values()) > 1:
         blocks.append(differences_text(report))
     causes = report.causes()
@@ -111,10 +108,10 @@ def differences_text(report: CheckReport) -> str:
             return "The datasets agree in dimensions, channels and classes."
         if any(each.code == NoticeCode.LABELS_ASSUMED for found in report.surveys.values() for each in found.notices):
             return (
-                "The datasets agree in dimensions, spacing and channels.\n"
+                "The datasets agree in dimensions and channels.\n"
                 "Their labels have no names, so it is unknown whether they mean the same."
             )
-        return "The datasets agree in dimensions, spacing, channels and labels."
+        return "The datasets agree in dimensions, channels and labels."
     lines = ["Between the datasets"]
     for each in report.differences:
         lines += ["", _row("warning", f"{each.code}: {each.message}"), _remedy(each.remedy)]

@@ -10,11 +10,9 @@ from fedward_autoconfig.inputs.channels import are_shared
 from fedward_cli.records import DataWarning
 from fedward_cli.records.preparation import common_statement, sites_of
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.comparison import solved_by
-from fedward_protocol.datasets.notices import SEE_CHECK
+from fedward_protocol.datasets.notices import SEE_CHECK, NoticeCode
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics, TargetStatistics
-from fedward_protocol.plan import Training
 from fedward_protocol.text import listed
 
 if TYPE_CHECKING:
@@ -161,13 +159,9 @@ class SiteData:
         names = {class_name(each.name): each.name for site in self.statistics.values() for each in site.targets}
         return list(names.values())
 
-    def unsolved(self, training: Training, channels: Sequence[str] = ()) -> list[DataFinding]:
-        """Return the data warnings that still apply with these settings. Resampling, for example, resolves some."""
-        solved = solved_by(
-            resamples=training.spacing is not None,
-            resizes=bool(training.resize),
-            shares_channels=are_shared(channels, self.statistics.values()),
-        )
+    def unsolved(self, channels: Sequence[str] = ()) -> list[DataFinding]:
+        """Return the data warnings that still apply to a job that reads only these channels."""
+        solved = (NoticeCode.CHANNELS_DIFFER,) if are_shared(channels, self.statistics.values()) else ()
         return [each for each in self.findings if each.warning.code not in solved]
 
 

@@ -92,7 +92,7 @@ def _conditions(job: JobFile) -> Iterator[str]:
         advice = "" if auto is None or auto.get("effort") == "full" else "; for GPUs, save it with --effort full"
         yield f"The file contains the choices for these folders{advice}."
         yield from (f"note: {each}" for each in lost_parts(job.configuration.choices))
-    findings = job.site_data.unsolved(spec.training, spec.data.modalities) if job.site_data else []
+    findings = job.site_data.unsolved(spec.data.modalities) if job.site_data else []
     yield from in_full(findings)
     yield from (f"warning: {each}" for each in job.cautions())
     if job.weights and spec.model.script:

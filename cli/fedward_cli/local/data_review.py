@@ -21,7 +21,7 @@ def review_findings(
 
     If `only` names sites, what is stored about the others stays: repairing their data does not repair a trained model.
     """
-    findings = found.unsolved(plan.training, plan.data.modalities)
+    findings = found.unsolved(plan.data.modalities)
     for line in in_full([each for each in findings if severity_of(each.warning) == "warning"]):
         say(line)
     classes = {site: each.targets for site, each in found.statistics.items() if each.targets}

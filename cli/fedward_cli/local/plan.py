@@ -154,7 +154,7 @@ def _remove(section: Any, path: str) -> None:
 def caveats(job: JobFile) -> Iterator[str]:
     """Yield the lines that follow a plan: warnings about the data, notes, and what was not checked."""
     if job.site_data:
-        findings = job.site_data.unsolved(job.job.spec.training, job.job.spec.data.modalities)
+        findings = job.site_data.unsolved(job.job.spec.data.modalities)
         yield from in_full(findings)
     else:
         yield from (f"warning: {finding}" for finding in opt_out_findings(job))

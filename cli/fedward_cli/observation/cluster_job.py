@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
@@ -14,8 +13,6 @@ from fedward_operator.api.statuses import EndedJobDict
 from fedward_operator.hub import cautions
 from fedward_protocol.wire import federation_pb2 as pb
 
-_DIFFERENCE = re.compile(r"(?P<code>\w+) \((?P<sites>[^()]+)\)")
-_COUNTS = re.compile(r"(?P<site>[\w-]+): (?P<counts>\w+ \d+(, \w+ \d+)*)")
 _REMEDY = "Look it up in docs/reference/troubleshooting.md. At the hospital, fedward data check shows the details."
 
 
@@ -34,7 +31,9 @@ def write_cluster_job(
         warnings = (_warning(each["code"], each["sites"], each.get("count")) for each in records)
         write_record(folder.out / WARNINGS, Warnings(warnings=tuple(warnings)))
     elif inspected.get("reason") == reasons.WARNINGS_FOUND:
-        write_record(folder.out / WARNINGS, Warnings(warnings=tuple(data_warnings(inspected.get("message", "")))))
+        message = f"the hospitals' data had warnings: {inspected.get('message', '')}"
+        summary = DataWarning(code=reasons.WARNINGS_FOUND, sites=(), message=message, remedy=_REMEDY)
+        write_record(folder.out / WARNINGS, Warnings(warnings=(summary,)))
     doubts = conditions.find(current, cautions.CONDITION)
     failure = Problem(reason=status.get("reason") or "Unknown", detail=status.get("message") or "")
     ending = Ending(
@@ -53,20 +52,3 @@ def _warning(code: str, sites: Iterable[str], count: int | None = None) -> DataW
     if count is not None:
         message = f"the inspection of the data reported {code}, with a count of {count}"
     return DataWarning(code=code, sites=tuple(sites), message=message, remedy=_REMEDY)
-
-
-def data_warnings(summary: str) -> Iterator[DataWarning]:
-    """Parse the hub's summary of the data, such as `SpacingDiffers (north, south); north: LabelMapEmpty 9`.
-
-    This serves only jobs that a hub before release 0.8 has planned, whose status has no `dataWarnings`.
-    A part in another form, such as the end of a shortened summary, keeps its text under the code WarningsFound.
-    """
-    for part in filter(None, summary.split("; ")):
-        if found := _DIFFERENCE.fullmatch(part):
-            yield _warning(found["code"], found["sites"].split(", "))
-        elif found := _COUNTS.fullmatch(part):
-            for code, count in map(str.split, found["counts"].split(", ")):
-                yield _warning(code, [found["site"]], int(count))
-        else:
-            message = f"the hospitals' data had further warnings: {part}"
-            yield DataWarning(code=reasons.WARNINGS_FOUND, sites=(), message=message, remedy=_REMEDY)

@@ -19,7 +19,6 @@ from fedward_protocol.text import any_of, listed
 _NOTES = (
     NoticeCode.LABEL_INTENSITY_UNUSUAL,
     NoticeCode.CASES_REPEATED,
-    NoticeCode.CLASS_SHARES_DIFFER,
     NoticeCode.NAMES_MATCHED,
 )
 """The data warnings that a run reports only as notes, because sound datasets have them too."""

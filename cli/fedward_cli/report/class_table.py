@@ -12,7 +12,6 @@ from fedward_protocol.datasets.statistics import TargetStatistics
 TABULATED = (
     NoticeCode.CLASS_TINY,
     NoticeCode.CLASSES_DIFFER,
-    NoticeCode.CLASS_SHARES_DIFFER,
     NoticeCode.LABEL_NAME_WITHHELD,
 )
 """The codes of the data warnings that the table replaces, unless they need action."""

@@ -20,15 +20,6 @@ _FEW_PATIENTS = 50
 
 def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
     """Yield the caveats that someone who quotes the scores must know, such as that an AUC is approximate."""
-    scored = [(split, site) for split in board for site in split.sites]
-    if sparse := sorted(
-        {site for split, site in scored if split.lacks_distances(site) and not split.skips_slices(site)}
-    ):
-        yield _note(
-            "DistancesMissing",
-            f"Cases at {listed(sparse)} have a Dice but no HD95. Either the hospital withholds that score, or only "
-            "some slices are annotated. Errors in unannotated slices are not counted, so the Dice may be optimistic.",
-        )
     overall = [score for split in board for score in split.overall]
     if any(score.metric.endswith(OF_SITES) for score in overall):
         yield _note(

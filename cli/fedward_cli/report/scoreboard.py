@@ -320,19 +320,6 @@ class SplitScores:
         anywhere = {region for own in scored.values() for region in own}
         return {site: sorted(anywhere - own) for site, own in scored.items() if own and own != anywhere}
 
-    def skips_slices(self, site: str) -> bool:
-        """Return whether a site has declared that only some slices of its volumes are annotated."""
-        return site in self._result.sites_with(Trait.SLICES_UNDRAWN)
-
-    def lacks_distances(self, site: str) -> bool:
-        """Return whether some of a site's cases have a Dice but no HD95, in a built-in segmentation."""
-        dice = self.get(site, "dice")
-        if not self._result.regions or dice is None or dice.has_noise:
-            return False
-        if distance := self.get(site, "hd95"):
-            return bool(distance.cases and dice.cases and distance.cases < dice.cases)
-        return not any(self.get(site, "hd95", label) for label in self.labels)
-
     def gains(self) -> list[Score]:
         """Return the gains over training alone in the most relevant metric: first for all sites, then for each site."""
         own = [score for score in self._gains if score.site]

@@ -12,7 +12,6 @@ from fedward_cli.report.between_sites import recognises_hospitals
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number, plural
 from fedward_protocol.label_check.evidence import Cause
-from fedward_protocol.networks.table import network_named
 from fedward_protocol.scores.clinical import SENSITIVITY
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS
@@ -20,8 +19,6 @@ from fedward_protocol.scores.region_metrics import MOST_VOLUME_RATIO, TOO_LARGE,
 
 _LEARNT = 0.2
 """The Dice of a region, or the sensitivity for a class, below which the model has not learnt it."""
-_WEAK_AUC = 0.8
-"""The validation AUC below which another network is suggested."""
 _NOTABLE_SHARE = 0.25
 """The share of the scored structures that must be predicted too large, or in too many pieces, to cause a finding."""
 _MANY_ALARMS = 0.2
@@ -62,8 +59,6 @@ def model_findings(
         yield Finding(code=code, message=_joined(*found.values()), remedy=remedy)
     if result.regions:
         yield from _false_positives(board, result, filters)
-    if not _known_cause(result, filters):
-        yield from _weak_features(board, result)
 
 
 def _false_positives(board: list[SplitScores], result: Result, filters: Filters) -> Iterator[Finding]:
@@ -99,26 +94,6 @@ def _joined(first: str, *others: str) -> str:
         share, repeated, _ = sentence.partition(_PREDICTED)
         sentences.append(f"{share} are." if repeated else sentence)
     return " ".join(sentences)
-
-
-def _weak_features(board: list[SplitScores], result: Result) -> Iterator[Finding]:
-    """Say what may help if a classifier of 2D images on frozen features has poor validation scores."""
-    network = network_named(result.network.name if result.network else None)
-    has_pictures = getattr(result.task_record, "dimensions", None) == 2
-    validation = next((each for each in board if each.split == "validation"), None)
-    if not (network.has_frozen_blocks and has_pictures and result.rounds_planned and validation):
-        return
-    if (auc := validation.get("", "auc")) and auc.value < _WEAK_AUC:
-        remedy = "Have a sample of the labels reviewed, and add training patients if you can."
-        if not (result.decision_rule and result.decision_rule.lesion):
-            remedy += " If the sites have masks of the finding, classify the region around it with --lesion."
-        yield Finding(
-            code="AucLow",
-            severity="note",
-            message=f"The validation AUC is below {_WEAK_AUC}. "
-            f"The features of {network.name} can miss subtle findings.",
-            remedy=remedy,
-        )
 
 
 def _known_cause(result: Result, filters: Filters) -> str:
@@ -157,27 +132,17 @@ def _at_site(score: Score) -> str:
 
 
 def _unlearnt(split: SplitScores) -> str:
-    poor = _poor_regions(split, are_misses=True)
+    poor = _poor_regions(split)
     return f"The model largely fails to detect {poor} in the {split.term} cases." if poor else ""
 
 
-def _low_dice(split: SplitScores) -> str:
-    poor = _poor_regions(split, are_misses=False)
-    if not poor:
-        return ""
-    return (
-        f"The model scores poorly on {poor} in the {split.term} cases. The released scores do not show how much of "
-        "that is due to misses, and how much to false positives in cases without the structure."
-    )
-
-
-def _poor_regions(split: SplitScores, *, are_misses: bool) -> str:
-    """Name the regions with a low Dice: either those where misses are the known cause, or the others."""
+def _poor_regions(split: SplitScores) -> str:
+    """Name the regions whose low Dice is known to be due to misses."""
     poor = []
     for label in split.labels or [""]:
         low = [score for score in _dice_scores(split, label) if score.value < _LEARNT]
-        of_kind = [score for score in low if _is_due_to_misses(split, score) == are_misses]
-        if score := min(of_kind, key=lambda each: each.value, default=None):
+        missed = [score for score in low if _is_due_to_misses(split, score)]
+        if score := min(missed, key=lambda each: each.value, default=None):
             name = split.label_name(label) or "the structures"
             where = " where present" if score.metric == DICE_PRESENT else ""
             poor.append(f"{name} (Dice {number(score.value, score)}{where}{_at_site(score)})")
@@ -254,12 +219,6 @@ _CHECKS = (
         "Check the structure's size and number of cases with fedward data check. If it is small, set a finer "
         "training.spacing, or a larger training.pictureSize for 2D images. Otherwise add rounds, "
         "or train with --effort full.",
-    ),
-    (
-        "DiceLow",
-        _low_dice,
-        "Ask the sites to look at their cases.csv. Misses need a finer training.spacing or more rounds, and false "
-        "positives need more healthy scans in the training.",
     ),
     (
         "PredictionsTooLarge",

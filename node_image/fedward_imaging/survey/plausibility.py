@@ -16,11 +16,10 @@ from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults
 from fedward_imaging.survey.measurements import Measurement
 from fedward_imaging.survey.scales import SPECK_RATIO, find_specks, size_in_voxels
-from fedward_imaging.survey.statistics import MeasuredCase, counts_as_ct, lies_before, percentile
+from fedward_imaging.survey.statistics import MeasuredCase, counts_as_ct, lies_before
 from fedward_protocol.datasets.channels import is_ct
-from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO
 from fedward_protocol.datasets.notices import NoticeCode
-from fedward_protocol.text import any_of, listed, per_axis
+from fedward_protocol.text import any_of, listed
 
 _NOT_HOUNSFIELD = {
     Scale.RAISED: "tissue lies near 1000 instead of 0, as if the intercept of -1024 was not applied",
@@ -62,7 +61,6 @@ def implausible(
         notices += _coverage(cases)
         notices += _specks(list(folder.label_values), targets, cases)
         notices += mask_faults(folder, targets, channels, cases)
-        notices += _spacing(cases)
     notices += _masks_among_scans(cases)
     if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
         notices += _size(cases)
@@ -197,19 +195,6 @@ def _masks_among_scans(cases: _Cases) -> Iterator[Notice]:
     message = "images are read as scans, but look like masks because they have only two or three values"
     remedy = 'Move them out of the folder, or set "scanPath" in dataset.json to a pattern that matches only the scans.'
     yield from _about(suspects if len(suspects) < len(cases) else [], NoticeCode.MASK_SUSPECTED, message, remedy)
-
-
-def _spacing(cases: _Cases) -> Iterator[Notice]:
-    spacings = [case.measurement.spacing for case in cases]
-    ratios = np.divide(spacings, np.percentile(spacings, 50, axis=0, method="lower"))
-    # Rounded, because headers store single precision.
-    factors = np.maximum(ratios, 1 / ratios).max(axis=1).round(3)
-    unusual = [case for case, factor in zip(cases, factors, strict=True) if factor > SPACING_RATIO]
-    message = (
-        f"the spacing varies by more than a factor of {SPACING_RATIO}; "
-        f"its median is {per_axis(percentile(spacings, 50))} mm"
-    )
-    yield from _about(unusual, NoticeCode.SPACING_MIXED, message, RESAMPLE)
 
 
 def lost_geometry(measurements: Mapping[str, Measurement]) -> tuple[Notice, ...]:

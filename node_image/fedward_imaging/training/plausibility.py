@@ -82,14 +82,6 @@ def unlike_training(
     return warnings
 
 
-def has_unchecked_size(spacing: NDArray[np.float64], plan: Plan) -> bool:
-    """Return whether a segmentation depends on an image's number of pixels, and cannot compare it with its training."""
-    task = plan.model.built_in_task
-    if not (task and task.has_regions):  # a classifier resizes every image
-        return False
-    return _is_in_pixels(spacing) and not (plan.training.resize or plan.training.image_size_range)
-
-
 def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
     """Return the positions of the channels that are 0 throughout, if the job takes such a channel as missing."""
     return [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]

@@ -328,12 +328,11 @@ def _data_warnings(plan: Plan, shared: SharedData) -> dict[str, str]:
     """Return the ConfigMap's files with the warnings about the data that the plan leaves unsolved."""
     files = {}
     targets = list(plan.data.wanted_classes or ())
-    resamples, resizes = plan.training.spacing is not None, bool(plan.training.resize)
     channels = plan.data.modalities if plan.model.is_built_in else ()
-    warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
+    warnings = shared.summary(targets=targets, channels=channels)
     if warnings is not None:
         files["warnings.txt"] = warnings
-    if records := shared.records(resamples=resamples, resizes=resizes, targets=targets, channels=channels):
+    if records := shared.records(targets=targets, channels=channels):
         files["warnings.json"] = json.dumps(records)
     return files
 

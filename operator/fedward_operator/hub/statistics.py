@@ -16,7 +16,7 @@ from fedward_operator.api.site import PublishedDataset
 from fedward_operator.api.typed_dicts import DataWarningInStatusDict
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.pods import Problem
-from fedward_protocol.datasets.comparison import Difference, compare_sites, solved_by
+from fedward_protocol.datasets.comparison import Difference, compare_sites
 from fedward_protocol.datasets.inspection import Problem as CaseProblem
 from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
 from fedward_protocol.datasets.notices import NoticeCode
@@ -25,6 +25,8 @@ from fedward_protocol.text import listed
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
 _KNOWN_CODES = frozenset((*NoticeCode, *CaseProblem))
+_WITHOUT_ACTION = ("SpacingMixed",)
+"""The warnings that sites of 0.12 still send, and that need no action."""
 _NOT_INSPECTED = "the dataset inspection has not produced statistics yet (see kubectl describe spol at the site)"
 _UNREADABLE = "this hub cannot read the statistics, so upgrade the hub"
 
@@ -53,31 +55,27 @@ class SharedData:
             reasons.STATISTICS_MISSING, f"model.auto is waiting for dataset statistics from every site. {texts}"
         )
 
-    def summary(
-        self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = (), channels: Sequence[str] = ()
-    ) -> str | None:
+    def summary(self, *, targets: Collection[str] = (), channels: Sequence[str] = ()) -> str | None:
         """Return one line that lists how the sites' data differ, and how often each warning occurs at each site.
 
-        Problems that the job's preprocessing or its choice of `channels` solves are left out. The result is None if no
+        Problems that the job's choice of `channels` solves are left out. The result is None if no
         site has shared statistics.
         """
         if not self.statistics:
             return None
-        differences, counts = self._unsolved(resamples, resizes, targets, channels)
+        differences, counts = self._unsolved(targets, channels)
         texts = [f"{each.code} ({', '.join(each.sites)})" for each in differences]
         texts += [f"{site}: {show_counts(own)}" for site, own in counts.items() if own]
         return "; ".join(dict.fromkeys(texts))[:4096]
 
-    def records(
-        self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = (), channels: Sequence[str] = ()
-    ) -> list[DataWarningInStatusDict]:
+    def records(self, *, targets: Collection[str] = (), channels: Sequence[str] = ()) -> list[DataWarningInStatusDict]:
         """Return the warnings of `summary` for the job's status, with one record for each code.
 
         They have no messages, which would show a site's statistics to everyone who can read the job.
         """
         if not self.statistics:
             return []
-        differences, counts = self._unsolved(resamples, resizes, targets, channels)
+        differences, counts = self._unsolved(targets, channels)
         sites: dict[str, set[str]] = defaultdict(set)
         totals: Counter[str] = Counter()
         for difference in differences:
@@ -96,11 +94,12 @@ class SharedData:
         return records
 
     def _unsolved(
-        self, resamples: bool, resizes: bool, targets: Collection[str], channels: Sequence[str]
+        self, targets: Collection[str], channels: Sequence[str]
     ) -> tuple[list[Difference], dict[str, dict[str, int]]]:
         """Return the differences between the sites that a job leaves unsolved, and each site's counts by code."""
-        shares_channels = are_shared(channels, self.statistics.values())
-        solved = solved_by(resamples=resamples, resizes=resizes, shares_channels=shares_channels)
+        solved: set[str] = set(_WITHOUT_ACTION)
+        if are_shared(channels, self.statistics.values()):
+            solved.add(NoticeCode.CHANNELS_DIFFER)
         differences = [each for each in compare_sites(self.statistics, targets) if each.code not in solved]
         counts = {
             site: {code: count for code, count in own.items() if code not in solved}

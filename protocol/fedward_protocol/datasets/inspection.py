@@ -222,7 +222,7 @@ class Report:
 
 
 def show_counts(counts: Mapping[str, int]) -> str:
-    """Format counts by code: `LabelMapEmpty 2, SpacingMixed 9`."""
+    """Format counts by code: `LabelMapEmpty 2, SlicesBlank 9`."""
     return ", ".join(f"{code} {count}" for code, count in sorted(counts.items()))
 
 

@@ -24,10 +24,6 @@ CAUSES: Mapping[str, tuple[str, str]] = {
         "are far larger or smaller than the training images, and were resized",
         "That is right if they show the same view. If they show more, cut them into tiles.",
     ),
-    NoticeCode.SIZE_ASSUMED: (
-        "are not resized by the model, which has no record of the size of its training images",
-        "Check that they have the resolution of those images.",
-    ),
     NoticeCode.INTENSITIES_UNLIKE_TRAINING: (
         "have intensities or colours unlike those of the training scans",
         "Check their modality and their unit.",
@@ -47,5 +43,5 @@ CAUSES: Mapping[str, tuple[str, str]] = {
 
 Only these counts may leave a site. Add no cause that describes a label, such as the number of a mask's lesions.
 """
-ASSUMPTIONS = (NoticeCode.GEOMETRY_ASSUMED, NoticeCode.SIZE_ASSUMED, NoticeCode.VIEW_ASSUMED)
+ASSUMPTIONS = (NoticeCode.GEOMETRY_ASSUMED, NoticeCode.VIEW_ASSUMED)
 """The causes that show no fault of a scan, but only what could not be checked."""

@@ -84,8 +84,8 @@ def test_grey_beside_colour_pictures_get_no_warning_once_the_job_reads_all_as_gr
     shared = SharedData(sites)
     chosen = plan_for(*sites.values()).data.modalities
 
-    assert shared.summary(resamples=False, targets=["diagnosis"], channels=chosen) == ""
-    assert "ChannelsDiffer" in shared.summary(resamples=False, targets=["diagnosis"], channels=["ct"])
+    assert shared.summary(targets=["diagnosis"], channels=chosen) == ""
+    assert "ChannelsDiffer" in shared.summary(targets=["diagnosis"], channels=["ct"])
 
 
 def test_classes_are_those_of_all_sites_in_the_spelling_of_the_largest():

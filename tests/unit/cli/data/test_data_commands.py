@@ -23,7 +23,7 @@ from fedward_imaging.survey import survey
 
 def test_problems_fail_the_check_and_warnings_only_a_strict_one(tmp_path):
     north = site(tmp_path / "north")
-    south = site(tmp_path / "south", spacing=(1, 1, 5))
+    south = site(tmp_path / "south", labels={"liver": [1, 2], "tumour": 2})
     assert data("check", north, "--strict").exit_code == 0
     assert data("check", north, south).exit_code == 0
     assert data("check", north, south, "--strict").exit_code == 1
@@ -34,7 +34,7 @@ def test_problems_fail_the_check_and_warnings_only_a_strict_one(tmp_path):
     problems = [[(each["code"], each["cases"]) for each in found["problems"]] for found in document["datasets"]]
     assert result.exit_code == 1
     assert problems == [[], [("LabelMissing", ["case_1"])], [("DatasetEmpty", [])]]
-    assert [each["code"] for each in document["differences"]] == ["SpacingDiffers"]
+    assert [each["code"] for each in document["differences"]] == ["OverlapDiffers"]
 
 
 def test_problems_of_one_kind_do_not_fill_the_screen(tmp_path):
@@ -45,7 +45,7 @@ def test_problems_of_one_kind_do_not_fill_the_screen(tmp_path):
 
 def test_many_labels_and_odd_names_are_shown_safely(tmp_path):
     labels = {f"organ_{value}": value for value in range(1, 118)}
-    root = site(site(tmp_path / "north", spacing=(1, 1, 2)), ["<b>\x1b[2J"], spacing=(1, 1, 5), labels=labels)
+    root = site(site(tmp_path / "north", spacing=(1, 1, 2)), ["<b>\x1b[2J"], mask=0 * liver(), labels=labels)
     lines = data("check", root, "--html", tmp_path / "page.html", "--html-cases", 1).stdout.splitlines()
     assert len(lines) < 60
     assert all(len(line) <= 100 and line.isprintable() for line in lines[1:])
@@ -217,9 +217,3 @@ def test_bad_input_is_refused_and_nothing_is_written(tmp_path, monkeypatch, comm
     with pytest.raises(InputError, match=message):
         data(*command.split())
     assert files(tmp_path) == before
-
-
-def test_the_remedy_for_spacings_is_given_once(tmp_path):
-    north = site(site(tmp_path / "north"), ["thick"], spacing=(1, 1, 5))
-    text = data("check", north, site(tmp_path / "south", spacing=(3, 3, 3))).stdout
-    assert [text.count(each) for each in ("SpacingMixed", "SpacingDiffers", "training.spacing")] == [1, 1, 1]

@@ -25,7 +25,6 @@ from fedward_cli.report.findings import findings_of
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import Resources
-from fedward_protocol.plan import Training
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
@@ -107,27 +106,6 @@ def test_a_site_without_data_is_named(tmp_path, command):
 def test_an_automatic_job_for_a_hub_is_left_to_the_hub(good, write, command):
     path = write(good.split("---")[0].replace("network: {name: UNet}", "auto: {}"))
     assert "auto: {}" in command("plan", path).out
-
-
-def test_different_spacings_are_reported_unless_the_job_resamples(tmp_path):
-    write_site(tmp_path / "north")
-    write_site(tmp_path / "south", spacing=(1, 1, 5))
-
-    found = survey_sites(load_job(None, (), {site: tmp_path / site for site in ("north", "south")}), print)
-
-    assert [each.warning.code for each in found.unsolved(Training())] == ["SpacingDiffers"]
-    assert found.unsolved(Training(spacing=(1, 1, 1))) == []
-
-
-def test_only_resizing_deals_with_pictures_of_which_some_have_no_spacing(tmp_path):
-    for site, step in (("north", 1), ("south", 0.1)):
-        sites.site(tmp_path / site, mask=sites.liver().max(axis=2, keepdims=True), spacing=(step, step, 1))
-
-    found = survey_sites(load_job(None, (), {site: tmp_path / site for site in ("north", "south")}), print)
-
-    (finding,) = found.unsolved(Training(spacing=(1, 1), patch=(64, 64)))
-    assert "UnitsDiffer: the images at north have no pixel spacing" in str(finding)
-    assert found.unsolved(Training(resize=True, patch=(64, 64))) == []
 
 
 def test_a_note_names_the_limit_that_all_scores_need(documents):

@@ -87,8 +87,7 @@ def test_a_bundle_alone_points_out_the_poor_result_and_the_scan_of_another_kind(
     assert UNFAMILIAR in notes["stripes"]
     assert "confidence of lesion" in notes["case30"]
     assert study.metrics["was_poor"] == study.metrics["was_doubted"] == study.metrics["was_poor_and_doubted"] == [1, 16]
-    size, _, doubts, partial, _ = capsys.readouterr().out.splitlines()
-    assert size.startswith("not checked: the images' size")
+    _, doubts, partial, _ = capsys.readouterr().out.splitlines()
     assert "stripes" in partial
     assert "usual" not in partial
     assert doubts.startswith("2 of 3 results flagged for review")

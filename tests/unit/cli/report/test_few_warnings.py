@@ -46,12 +46,6 @@ def test_the_check_warns_of_classes_only_if_all_sites_together_have_a_problem(tm
     assert "ClassTiny" in [each["code"] for each in json.loads(report.json())["datasets"][1]["warnings"]]
 
 
-def test_the_check_points_out_shares_that_look_like_swapped_classes(tmp_path):
-    folders = [site(tmp_path / "north", grade="a" * 17 + "bbb"), site(tmp_path / "south", grade="b" * 17 + "aaa")]
-    report = check_folders(folders, Data(dataset="x"), targets={"grade": ()})
-    assert check_text(report).count("define the classes the same way") == 1
-
-
 @pytest.mark.parametrize(
     ("south", "named", "external"),
     [

@@ -217,19 +217,6 @@ def test_a_regions_figure_says_if_it_is_not_the_mean_of_all_patients(tmp_path):
     assert not any("leave out" in each.detail for each in result.problems)
 
 
-@pytest.mark.parametrize(
-    ("distances", "is_named"),
-    [({}, True), ({"hd95": [4, 5, 6]}, True), ({"hd95": [4, 5, 6, 7]}, False), ({"hd95_wt": [4, 5, 6, 7]}, False)],
-)
-def test_a_site_whose_scores_cover_only_some_slices_is_named(tmp_path, distances, is_named):
-    north = per_case(dice=[0.7, 0.8, 0.9], hd95=[1, 2, 3])
-    south = per_case(dice=[0.6, 0.7, 0.8, 0.9], **distances)
-    ended(tmp_path, {"north": north, "south": south}, model={"network": {"name": "UNet"}})
-    for text in texts(tmp_path):
-        assert ("Cases at south have a Dice but no HD95" in text) == is_named
-        assert "Cases at north" not in text
-
-
 def with_noise(patients, *metrics):
     sums = mean_contributions(np.full(patients, 0.7), np.arange(patients)).sum(axis=0)
     summary = NoisySummary(dict.fromkeys(metrics, NoisySums(tuple(sums), 1.0)))

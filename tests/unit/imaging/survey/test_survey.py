@@ -137,8 +137,8 @@ def test_hounsfield_units_need_both_the_name_and_the_values(tmp_path, channel, c
     [
         ({"change": lambda image: image + 1024}, ["NotHounsfield"]),
         ({"change": np.ones_like}, ["ChannelConstant"]),
-        ({"spacing": (1, 1, 5)}, ["SpacingMixed"]),
-        ({"spacing": (0.001,) * 3}, ["SpacingMixed", "SpacingImplausible"]),
+        ({"spacing": (1, 1, 5)}, []),
+        ({"spacing": (0.001,) * 3}, ["SpacingImplausible"]),
         ({"mask": 0 * liver()}, ["LabelMapEmpty"]),
     ],
 )
@@ -169,11 +169,11 @@ def test_a_name_too_long_for_a_job_is_reported(tmp_path):
     [
         ({"spacing": (1, 1, 1.25), "labels": {"Liver": 1, "Tumor": 2}}, None, ""),
         ({"mask": liver(1), "undrawn": ["tumour"]}, None, ""),
-        ({"mask": liver(1)}, "LabelUseDiffers", "at south: tumour"),
+        ({"mask": liver(1)}, None, ""),
         ({"mask": liver(1), "labels": {"liver": 1}}, "LabelsDiffer", "at south: tumour"),
-        ({"labels": {"liver": 2, "tumour": 1}}, "LabelValuesDiffer", "1 at north; 2 at south"),
+        ({"labels": {"liver": 2, "tumour": 1}}, None, ""),
         ({"labels": {"liver": [1, 2], "tumour": 2}}, "OverlapDiffers", "overlap at south"),
-        ({"spacing": (1, 1, 5)}, "SpacingDiffers", "1 × 1 × 5 mm at south"),
+        ({"spacing": (1, 1, 5)}, None, ""),
         ({"mask": liver()[..., 8:9]}, "DimensionsDiffer", "2D at south"),
         ({"channel": "PET"}, "ChannelsDiffer", "pet at south"),
         ({"change": lambda image: image / 500}, "IntensitiesDiffer", "not at south"),
