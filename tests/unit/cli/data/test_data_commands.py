@@ -45,7 +45,13 @@ def test_problems_of_one_kind_do_not_fill_the_screen(tmp_path):
 
 def test_many_labels_and_odd_names_are_shown_safely(tmp_path):
     labels = {f"organ_{value}": value for value in range(1, 118)}
-    root = site(site(tmp_path / "north", spacing=(1, 1, 2)), ["<b>\x1b[2J"], mask=0 * liver(), labels=labels)
+    root = site(
+        site(tmp_path / "north", spacing=(1, 1, 2)),
+        ["<b>\x1b[2J"],
+        spacing=(1, 1, 2),
+        change=lambda image: image + 1024,
+        labels=labels,
+    )
     lines = data("check", root, "--html", tmp_path / "page.html", "--html-cases", 1).stdout.splitlines()
     assert len(lines) < 60
     assert all(len(line) <= 100 and line.isprintable() for line in lines[1:])
