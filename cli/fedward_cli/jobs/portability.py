@@ -16,13 +16,13 @@ from fedward_protocol.plan import Script
 from fedward_protocol.program_syntax import syntax_nodes
 
 _LOCKED_MODULES = """
-    PIL SimpleITK absl annotated_types anyio attr attrs cffi click cloudpickle contourpy cryptography cuda cycler
-    dateutil docs dp_accounting einops et_xmlfile filelock fontTools fsspec functorch google grpc grpc_health h11
-    hf_xet httpcore2 httpx2 huggingface_hub idna ignite imageio importlib_resources isympy jinja2 joblib kiwisolver
+    PIL SimpleITK absl annotated_types anyio attr attrs bs4 cffi click cloudpickle contourpy cryptography cuda cycler
+    dateutil docs dp_accounting einops et_xmlfile filelock fontTools fsspec functorch google grpc grpc_health h11 hf_xet
+    httpcore2 httpx2 huggingface_hub idna ignite imagecodecs imageio importlib_resources isympy jinja2 joblib kiwisolver
     lazy_loader markdown markupsafe matplotlib monai mpl_toolkits mpmath narwhals networkx nibabel nrrd numpy nvidia
-    openpyxl packaging pandas prometheus_client pycparser pydantic pydantic_core pylab pyparsing safetensors scipy
-    setuptools six skimage sklearn sympy tensorboard tensorboard_data_server threadpoolctl tifffile timm torch
-    torchgen torchvision tqdm tree truststore typing_extensions typing_inspection tzdata werkzeug wrapt yaml
+    openpyxl packaging pandas prometheus_client pycparser pydantic pydantic_core pylab pyparsing re2 ruamel safetensors
+    scipy setuptools six skimage sklearn soupsieve sympy tensorboard tensorboard_data_server threadpoolctl tifffile timm
+    torch torchgen torchvision tqdm tree truststore typing_extensions typing_inspection tzdata werkzeug wrapt yaml
     zstandard
 """
 TRAINER_MODULES = frozenset(

@@ -87,7 +87,7 @@ def test_the_trainers_modules_are_those_of_its_lock():
     locked = set(re.findall(r"(?m)^([\w-]+)==", lock)) - {"triton", "colorama"}  # uninstalled; Windows only
     for module, distributions in packages_distributions().items():
         if module.isidentifier() and not module.startswith(("_", "fedward")):
-            is_locked = any(name.lower().replace("_", "-") in locked for name in distributions)
+            is_locked = any(re.sub(r"[_.]", "-", name.lower()) in locked for name in distributions)
             assert (module in TRAINER_MODULES) == is_locked, module
 
 
