@@ -12,7 +12,7 @@ from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.scaling import normalization_of
+from fedward_protocol.plan.scaling import normalization_of, repaired_channels
 
 _PROGRAM = "fedward_imaging.classification.classify"
 _PACKAGES = ("nibabel", "numpy", "pillow", "safetensors", "timm", "torch")
@@ -29,6 +29,7 @@ def classifier_files(plan: Plan, thresholds: Mapping[str, float]) -> dict[str, s
         "channels": plan.data.modalities,
         "colours": [colour_index(name) for name in wanted_channels(plan.data)],
         "scalings": [each.model_dump(include={"method", "lower", "upper"}) for each in normalization_of(plan)],
+        "repaired_channels": repaired_channels(plan),
         "axes": ["slice", "channel", "row", "column"],
         "patch": plan.training.patch,
         "slice_axis": architecture.slice_axis,

@@ -32,6 +32,7 @@ from fedward_imaging.classification.lesion_crop import crop_around, pictures_of_
 from fedward_imaging.classification.logistic import log_probabilities, patient_logits
 from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork, TunedHead
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
+from fedward_imaging.damage.extreme_values import repair_image
 from fedward_imaging.datasets.voxels.lesion_box import largest_lesion
 from fedward_imaging.io.grids import Grid, coincide, nifti_affine
 from fedward_imaging.io.palettes import mask_numbers, palette_of
@@ -135,8 +136,9 @@ class Classifier:
             raise ValueError("the model takes no mask" if mask else "the model classifies a lesion; give its mask")
         if mask is not None:
             crop = crop_around(image, _read_lesion(Path(mask), mask_values, grid, image.shape[1:]), grid.ras_affine)
-            return pictures_of_crop(as_viewed(crop, is_turned=grid.is_turned), settings["patch"], scalings).float()
-        image = as_viewed(image, is_turned=grid.is_turned)
+            crop = repair_image(as_viewed(crop, is_turned=grid.is_turned), settings["repaired_channels"])
+            return pictures_of_crop(crop, settings["patch"], scalings).float()
+        image = repair_image(as_viewed(image, is_turned=grid.is_turned), settings["repaired_channels"])
         return cut_into_pictures(image, settings["patch"], settings["slice_axis"], scalings).float()
 
     def network(self) -> torch.nn.Module:

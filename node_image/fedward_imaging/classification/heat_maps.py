@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.lesion_crop import views_of_crop
-from fedward_imaging.classification.pictures import crop_of_lesion, normalizations
+from fedward_imaging.classification.pictures import crop_of_lesion, normalizations, repaired
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.voxels.scans import Images, Scan
@@ -68,6 +68,7 @@ def heat_map(scan: Scan | Images, evidence: Floats, plan: Plan) -> HeatMap:
 def _shown_pictures(scan: Scan | Images, plan: Plan) -> list[tuple[int, torch.Tensor]]:
     """Return the model's 2D images of a scan in the size for people, each with the axis along which it is cut."""
     image = crop_of_lesion(scan) if plan.data.lesion else as_viewed(scan.image, is_turned=scan.is_turned)
+    image = repaired(image, plan)
     axis = architecture_of(plan.model).slice_axis if has_volumes(plan.training) else 2
     lengths = np.delete(np.linalg.norm(scan.affine[:3, :3], axis=0) * image.shape[1:], axis)
     size = np.maximum(1, np.rint(EDGE * lengths / lengths.max())).astype(int).tolist()

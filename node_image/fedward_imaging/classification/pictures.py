@@ -11,12 +11,13 @@ from numpy.typing import NDArray
 
 from fedward_imaging.classification.lesion_crop import crop_around, pictures_of_crop
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
+from fedward_imaging.damage.extreme_values import repair_image
 from fedward_imaging.datasets.voxels.scans import Images, Scan
 from fedward_imaging.training.dimensions import check_dimensions
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Normalization, Plan
-from fedward_protocol.plan.scaling import normalization_of
+from fedward_protocol.plan.scaling import normalization_of, repaired_channels
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -28,7 +29,8 @@ def pictures_of_scan(scan: Scan | Images, plan: Plan) -> torch.Tensor:
     """
     if plan.data.lesion:
         check_dimensions(scan.image.shape[1:], plan)
-        return pictures_of_crop(crop_of_lesion(scan), plan.training.patch, normalizations(plan))
+        crop = repaired(crop_of_lesion(scan), plan)
+        return pictures_of_crop(crop, plan.training.patch, normalizations(plan))
     return pictures_of(as_viewed(scan.image, is_turned=scan.is_turned), plan)
 
 
@@ -60,7 +62,13 @@ def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
         RefusedError: CASE_UNREADABLE if the scan is a volume and the model is for 2D images, or the other way round.
     """
     check_dimensions(image.shape[1:], plan)
+    image = repaired(image, plan)
     return cut_into_pictures(image, plan.training.patch, architecture_of(plan.model).slice_axis, normalizations(plan))
+
+
+def repaired(image: NDArray[np.float32], plan: Plan) -> NDArray[np.float32]:
+    """Return an image without padding and extreme voxels, if the job has `training.robustScaling`."""
+    return repair_image(image, repaired_channels(plan))
 
 
 def normalizations(plan: Plan) -> tuple[Normalization, ...]:

@@ -111,7 +111,7 @@ def _damage(channels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
         remedy = "Export these scans again, or set them aside."
         if fault.is_repairable:
             remedy = (
-                "Automatically configured segmentation jobs correct this (training.robustScaling). For other jobs, "
+                "Automatically configured jobs on whole scans correct this (training.robustScaling). For other jobs, "
                 "export these scans again."
             )
         yield from notice_about(sorted({case for case, _ in found}), code, message, remedy)

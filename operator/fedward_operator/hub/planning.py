@@ -250,6 +250,11 @@ def _check_capabilities(spec: FederatedJobSpec, capabilities: Capabilities) -> N
     findings = []
     for field, text in capabilities.conflicts(given_fields(spec)):
         findings.append(FieldError(("spec", *field.split(".")), text))
+    # An older site would accept the field, which it knows from segmentations, and ignore it.
+    obstacle = capabilities.obstacle_to(Capability.ROBUST_CLASSIFIER)
+    task = spec.built_in_task
+    if obstacle and obstacle.is_certain and task and not task.has_regions and spec.training.robust_scaling:
+        findings.append(FieldError(("spec", "training", "robustScaling"), str(obstacle)))
     obstacle = capabilities.obstacle_to(Capability.ORDERED_LABELS)
     if spec.model.script and spec.training.initial_outputs and obstacle and obstacle.is_certain:
         text = f"the job has {Capability.ORDERED_LABELS.value.subject}, but {obstacle}"

@@ -19,9 +19,17 @@ from fedward_autoconfig.classification.picture_size import (
 from fedward_autoconfig.classification.targets import choose_classes
 from fedward_autoconfig.classification.thresholds import choose_positive_shares
 from fedward_autoconfig.footprint import halves_features
-from fedward_autoconfig.inputs.channels import GREY, PICTURES, RGB, choose_modalities, earlier_normalization
+from fedward_autoconfig.inputs.channels import (
+    GREY,
+    PICTURES,
+    RGB,
+    choose_modalities,
+    choose_robust_scaling,
+    earlier_normalization,
+)
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.small_sites import chance_of_validation
+from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import choose_momentum
@@ -201,6 +209,9 @@ def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
     ]
     reason = "; ".join(dict.fromkeys(reason for _, reason in methods))
     draft.choose("training.normalization", [method for method, _ in methods], reason)
+    # The crop of a lesion is scaled by itself, and the air beside a CT's soft tissue would count as extreme in it.
+    if not has_lesion and draft.can_use(Capability.ROBUST_CLASSIFIER):
+        choose_robust_scaling(draft)
     return len(wanted)
 
 

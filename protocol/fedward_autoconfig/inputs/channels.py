@@ -120,7 +120,7 @@ def choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
     summary = "; ".join(f"{show_names(names)}: {reason}" for reason, names in reasons.items())
     if len(draft.choose("training.normalization", methods, summary)) != len(wanted):
         raise ConfigurationError(f"training.normalization needs one entry for each channel: {show_names(wanted)}")
-    _choose_robust_scaling(draft)
+    choose_robust_scaling(draft)
     return len(wanted)
 
 
@@ -131,7 +131,7 @@ def earlier_normalization(draft: Draft, channel: str) -> tuple[dict[str, Any], s
     return draft.earlier_scaling[channel], "scaled as model.initial was trained"
 
 
-def _choose_robust_scaling(draft: Draft) -> None:
+def choose_robust_scaling(draft: Draft) -> None:
     """Turn on `training.robustScaling` if scans are scaled by themselves. An evaluation keeps its model's setting."""
     is_standardised = any(each["method"] != "window" for each in draft.get("training.normalization") or ())
     if is_standardised and not draft.only_evaluates:

@@ -42,6 +42,7 @@ class Capability(Enum):
 
     ORDERED_LABELS = Requirement(Release(0, 13), "a program whose labels follow model.initial")
     EXACT_MASKING = Requirement(Release(0, 13), "secure aggregation that gives the plain mean")
+    ROBUST_CLASSIFIER = Requirement(Release(0, 13), "a classifier with training.robustScaling")
     LAST_MODEL = Requirement(Release(0, 13), "a classifier whose last model is final", "keepsLastModel")
 
 

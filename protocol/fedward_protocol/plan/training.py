@@ -269,7 +269,7 @@ class Training(Frozen):
                 description="Whether padding becomes background and a few extreme voxels are clipped before zscore "
                 "or nonzero scales a channel; other scans stay as they are. An automatic job turns this on",
             ),
-            AppliesTo(SEGMENTATION, bundles=False),
+            AppliesTo(bundles=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

@@ -700,9 +700,9 @@ spec:
                           exclusiveMinimum: true
                   robustScaling:
                     type: boolean
-                    description: 'Whether padding becomes background and a few extreme voxels are clipped before zscore or
-                      nonzero scales a channel; other scans stay as they are. An automatic job turns this on. Task: segmentation.
-                      Your own MONAI bundle ignores it'
+                    description: Whether padding becomes background and a few extreme voxels are clipped before zscore or
+                      nonzero scales a channel; other scans stay as they are. An automatic job turns this on. Your own MONAI
+                      bundle ignores it
                   mirror:
                     type: array
                     description: 'Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head;

@@ -15,10 +15,12 @@ def hospital(*classes, shape=(300, 200), channels=(PICTURE,), **changes):
     return site(shape, labels=(), channels=channels, targets=[{"name": "Diagnosis", "classes": counts}], **changes)
 
 
-def plan_for(*sites, has_gpu=False, data=None, min_cases=None, **given):
+def plan_for(*sites, has_gpu=False, data=None, min_cases=None, versions=(), **given):
     spec = job_spec(sites, data={"targets": [{"name": "diagnosis"}]} | (data or {}), **given)
     metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
     document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
     sizes = {name: SiteSize(each.patients, min_cases, each) for name, each in named(sites).items() if min_cases}
-    job, _ = configured(FederatedJob.model_validate(document), named(sites), has_gpu=has_gpu, sizes=sizes)
+    job, _ = configured(
+        FederatedJob.model_validate(document), named(sites), has_gpu=has_gpu, sizes=sizes, versions=versions
+    )
     return resolve(job, {name: {} for name in named(sites)}, None, "example.org")

@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 
+import numpy as np
 import pytest
 from tests.unit.autoconfig.classification.factories import MOBILENET, hospital, plan_for
 from tests.unit.autoconfig.factories import named, site
@@ -112,6 +113,32 @@ def test_sites_that_share_no_class_stop_until_the_classes_are_listed():
 )
 def test_sites_may_have_different_classes_if_others_link_them_or_they_have_only_one(classes):
     assert plan_for(*(hospital(*each) for each in classes)).data.targets[0].classes == ("a", "b", "c", "d")
+
+
+@pytest.mark.parametrize(("version", "is_robust"), [("0.13.0", True), ("0.12.0", None)])
+def test_scans_that_are_scaled_by_themselves_are_repaired_if_all_sites_can(version, is_robust):
+    site = hospital(channels=("t2w",))
+    channel = site.channels[0].model_copy(update={"upper": 4000})
+    plan = plan_for(site.model_copy(update={"channels": (channel,)}), versions=[version])
+    assert plan.training.robust_scaling is is_robust
+
+
+def test_a_site_that_would_ignore_the_repair_of_scans_is_refused():
+    with pytest.raises(UnresolvableError, match="robustScaling"):
+        plan_for(hospital(), versions=["0.12.0"], training={"robustScaling": True})
+
+
+@pytest.mark.torch
+def test_a_faulty_voxel_leaves_the_contrast_of_a_classifiers_input():
+    from fedward_imaging.classification.pictures import pictures_of
+
+    plan = plan_for(hospital(channels=("t2w",)), training={"normalization": [{"method": "zscore"}]})
+    plan = plan.model_copy(update={"training": plan.training.model_copy(update={"robust_scaling": True})})
+    image = np.random.default_rng(0).normal(300, 80, (1, 64, 64, 1)).astype(np.float32)
+    clean = pictures_of(image, plan).float().std().item()
+    image[0, 30, 30] = 1e6
+
+    assert pictures_of(image, plan).float().std().item() == pytest.approx(clean, rel=0.05)
 
 
 def test_target_on_the_command_line_makes_a_classification(tmp_path):
