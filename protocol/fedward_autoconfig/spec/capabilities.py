@@ -24,12 +24,14 @@ class Requirement:
         subject: The capability's name in a message, after "the job has".
         field: The path of the job's setting that needs the capability. The hub refuses it if a site is too old.
         is_used: Returns whether a value of `field`, which is not None, needs the capability.
+        is_in_jobs: False if only plans have `field`, so that no user can set it.
     """
 
     since: Release
     subject: str
     field: str | None = None
     is_used: Callable[[Any], bool] = lambda _: True
+    is_in_jobs: bool = True
 
 
 @unique
@@ -43,7 +45,9 @@ class Capability(Enum):
     ORDERED_LABELS = Requirement(Release(0, 13), "a program whose labels follow model.initial")
     EXACT_MASKING = Requirement(Release(0, 13), "secure aggregation that gives the plain mean")
     ROBUST_CLASSIFIER = Requirement(Release(0, 13), "a classifier with training.robustScaling")
-    LAST_MODEL = Requirement(Release(0, 13), "a classifier whose last model is final", "keepsLastModel")
+    LAST_MODEL = Requirement(
+        Release(0, 13), "a classifier whose last model is final", "keepsLastModel", is_in_jobs=False
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +106,7 @@ class Capabilities:
         for capability in Capability:
             row: Requirement = capability.value
             obstacle = self.obstacle_to(capability)
-            if row.field is None or obstacle is None or not obstacle.is_certain:
+            if row.field is None or not row.is_in_jobs or obstacle is None or not obstacle.is_certain:
                 continue
             value = read_field(spec, row.field)
             if value is not None and row.is_used(value):
