@@ -134,7 +134,7 @@ def _cells_of(cells: _Stored[tuple[str, str]], column: str) -> _Stored[str]:
 def _folders(plan: Plan, by_site: Mapping[str, Mapping[tuple[str, str], int]]) -> Iterator[Mismatch]:
     keys, sites = _differing(by_site)
     every_class = {name for own in by_site.values() for _, name in own}
-    is_listed = any((plan.data.wanted_classes or {}).values()) or _names_all(plan, every_class)
+    is_listed = any(target.classes for target in plan.data.targets or ()) or _names_all(plan, every_class)
     if keys and not is_listed:
         names = listed(sorted({name for _, name in keys}))
         message = f"the sites' folders number the classes {names} differently, and this job reads them itself"
