@@ -16,6 +16,7 @@ from fedward_node.trainer.case_table import case_table
 from fedward_node.trainer.decisions import decided
 from fedward_node.trainer.group_sizes import described_patients, group_sizes
 from fedward_node.trainer.held_out_labels import revised
+from fedward_node.trainer.migrations import add_group_sizes, lacks_group_sizes
 from fedward_node.trainer.program import Result
 from fedward_node.trainer.subgroups import add_subgroups
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -107,7 +108,12 @@ class Evaluations:
     def test(self, model_digest: bytes) -> pb.Evaluation | None:
         """Return the stored evaluation of a model on the test cases, or None if the model was not tested yet."""
         path = self._tests / f"{model_digest.hex()}.pb"
-        return pb.Evaluation.FromString(path.read_bytes()) if path.exists() else None
+        if not path.exists():
+            return None
+        test = pb.Evaluation.FromString(path.read_bytes())
+        if lacks_group_sizes(test.summaries) and (scores := self.scores(model_digest, "test")):
+            add_group_sizes(test.summaries, scores)
+        return test
 
     def store_test(self, evaluation: pb.Evaluation) -> None:
         """Store a model's evaluation on the test cases, so that the test is not run again."""

@@ -35,7 +35,10 @@ class State:
         if not record.exists():
             return None
         stored = pb.Evaluation.FromString(record.read_bytes())
-        return None if lacks_group_sizes(stored.summaries, self._min_cases) else stored
+        return None if self._is_refused(stored.summaries) else stored
+
+    def _is_refused(self, summaries: pb.Summaries) -> bool:
+        return self._min_cases > 1 and lacks_group_sizes(summaries)
 
     def store_evaluation(self, evaluation: pb.Evaluation) -> None:
         """Store an evaluation by its model's digest."""
@@ -56,10 +59,12 @@ class State:
         header = pb.UpdateHeader.FromString(record.read_bytes()) if record.exists() else None
         if header is None or header.model_digest != model_digest:
             return None
-        if lacks_group_sizes(header.report.summaries, self._min_cases) or may_hold_covariance(self._plan):
-            return None
         path = self.update_path(round_number)
-        return header if path.exists() and digest_file(path).digest == header.digest else None
+        if not path.exists() or digest_file(path).digest != header.digest:
+            return None
+        if self._is_refused(header.report.summaries):
+            return None
+        return None if may_hold_covariance(path, self.model_path(model_digest), self._plan) else header
 
     def store_update(self, header: pb.UpdateHeader) -> None:
         """Store the header of an update whose file is complete: the round is not trained again."""
