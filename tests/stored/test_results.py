@@ -9,9 +9,12 @@ from tests.unit.cli.report.scored_runs import read_csv, texts
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
+from fedward_cli.privacy.spent import update_loss
 from fedward_cli.records import read_baselines, read_closed, read_result, scores_of
 from fedward_cli.report import write_report
 from fedward_cli.report.label_check import write_page
+from fedward_node.gateway.scores.group_sizes import check_group_sizes
+from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.label_check.findings import findings_path
 from fedward_server.export import reading
 
@@ -35,12 +38,28 @@ def test_a_run_is_reported_with_its_own_figures(release, tmp_path):
     assert (result.state, result.rounds_done) == (stored["state"], len(read_closed(out)))
     assert result.metrics == stored["metrics"]
     assert result.sites[0].spent_epsilon == stored["sites"][0]["spentEpsilon"] > 0
+    loss = stored["sites"][0].get("updateLoss") or {"epsilon": stored["sites"][0]["spentEpsilon"]}
+    assert update_loss(result.sites[0]).epsilon == loss["epsilon"]
     assert result.plan_digest == Folder(out).read_plan().digest().hex()
     if release in FINISHED:
         reported = figures(read_csv(out / "tables/scores.csv"))
         then = figures(stored.get("scores", ())) or {("validation", "", "dice", "", "mean"): stored["metrics"]["dice"]}
         assert {key: reported[key] for key in then} == pytest.approx(then)
         assert len(result.subgroups) == len(stored.get("subgroups", ()))
+
+
+@pytest.mark.parametrize("release", ["0.2.0", "0.5.0", "0.8.0", "0.12.0"])
+def test_a_stored_test_can_still_be_sent_under_min_cases(release, tmp_path):
+    folder = Folder(runs.restore("run", release, tmp_path))
+    (stored,) = folder.trainer("north").glob("*/tests/*.pb")
+
+    test = Evaluations(folder.trainer("north"), folder.read_plan()).test(bytes.fromhex(stored.stem))
+
+    check_group_sizes(test.summaries, min_cases=5)
+    dice = test.summaries.moments["dice"]
+    then = figures(runs.stored_result(folder.out)["scores"])
+    assert dice.sum / dice.patients == pytest.approx(then["test", "north", "dice", "", "mean"])
+    assert test.summaries.group_sizes["dice"].patients <= dice.patients
 
 
 @pytest.mark.parametrize("release", ["0.11.0", "0.12.0"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from fedward_cli.privacy.guarantee import Guarantee, Scope
@@ -14,9 +13,6 @@ from fedward_protocol.privacy.loss import Loss
 Filters = Mapping[str, Sequence[str]]
 """The names of the filters that ran at each site, including those that its policy requires."""
 
-_NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
-_SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
-"""Matches ε and δ in the text `Network.patient_privacy`, for results whose sites record no loss."""
 _MECHANISMS = {
     "svt": "the sparse vector technique (svt)",
     "percentile": "partial sharing (percentile)",
@@ -71,12 +67,7 @@ def patient_loss(site: SiteResult, network: Network) -> Loss | None:
 
     Return None if training added no noise, or if the job ran the researcher's own code, whose noise cannot be verified.
     """
-    if network.runs_foreign_code:
-        return None
-    if site.patient_loss:
-        return _loss(site.patient_loss)
-    settings = _SETTINGS.fullmatch(network.patient_privacy)
-    return Loss(float(settings[1]) if settings[1] else None, float(settings[2])) if settings else None
+    return _loss(site.patient_loss) if site.patient_loss and not network.runs_foreign_code else None
 
 
 def update_loss(site: SiteResult) -> Loss | None:
@@ -84,9 +75,7 @@ def update_loss(site: SiteResult) -> Loss | None:
 
     This guarantee protects the site's dataset as a whole, and not one patient.
     """
-    if site.update_loss:
-        return _loss(site.update_loss)
-    return Loss(site.spent_epsilon, site.delta) if site.spent_epsilon else None
+    return _loss(site.update_loss) if site.update_loss else None
 
 
 def score_loss(result: Result) -> Loss | None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY, confusions
 from fedward_cli.records.derived import with_derived
-from fedward_cli.records.result import Result
+from fedward_cli.records.result import Network, PrivacyLoss, Result, SiteResult
 from fedward_cli.records.rounds import read_closed, read_rounds
 from fedward_cli.records.scores import UNBOUNDED, Score
 from fedward_protocol.model_sites import ModelSites
@@ -14,13 +15,29 @@ from fedward_protocol.plan.evaluation import ACCURACY
 
 _WHOLE = 1e-3
 """The tolerance within which a count that is recovered from a rounded ROC point is taken as a whole number."""
+_NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
+_NOISE_SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
+"""Matches ε and δ in the text `Network.patient_privacy`."""
 
 
 def migrated_result(result: Result, out: Path) -> Result:
     """Return a stored result with all that can be recovered from it, and from the other files in its folder `out`."""
     if result.scores and not result.has_derived_scores:
         result = result.model_copy(update={"scores": _corrected_scores(result), "has_derived_scores": True})
-    return _with_model_sites(result, out)
+    sites = tuple(_with_losses(site, result.network or Network()) for site in result.sites)
+    return _with_model_sites(result.model_copy(update={"sites": sites}), out)
+
+
+def _with_losses(site: SiteResult, network: Network) -> SiteResult:
+    """Add the privacy losses that releases before 0.4 stated only as a text, or as the dataset's total."""
+    settings = _NOISE_SETTINGS.fullmatch(network.patient_privacy)
+    if settings and site.patient_loss is None and not network.runs_foreign_code:
+        loss = PrivacyLoss(epsilon=float(settings[1]) if settings[1] else None, delta=float(settings[2]))
+        site = site.model_copy(update={"patient_loss": loss})
+    # A stored null means that an update left without a guarantee.
+    if "update_loss" not in site.model_fields_set and site.spent_epsilon:
+        site = site.model_copy(update={"update_loss": PrivacyLoss(epsilon=site.spent_epsilon, delta=site.delta)})
+    return site
 
 
 def _with_model_sites(result: Result, out: Path) -> Result:

@@ -136,14 +136,19 @@ def test_report_table_and_python_have_the_overall_curves(tmp_path):
 
 def test_epsilon_is_rated(tmp_path):
     sites = (
-        *runs.site_results(("vain",), 6, spent_epsilon=1.2e6, delta=1e-5),
-        *runs.site_results(("sound",), 6, spent_epsilon=1.93, delta=1e-5, meaningful=True),
+        *runs.site_results(("vain",), 6, spent_epsilon=1.2e6, update_loss={"epsilon": 1.2e6, "delta": 1e-5}),
+        *runs.site_results(("sound",), 6, spent_epsilon=1.93, update_loss={"epsilon": 1.93, "delta": 1e-5}),
         *runs.site_results(("silent",), 0, nbytes_up=0),
     )
     text = Page(runs.write(tmp_path, runs.result(sites=sites))).text
     assert "ε is too large to protect anyone" in text
     assert "1.9 Differential privacy of the whole dataset, ε = 1.93, δ = 1e-05" in text
     assert "No update left this" in text
+
+
+def test_an_epsilon_that_does_not_cover_all_updates_is_no_guarantee(tmp_path):
+    sites = runs.site_results(runs.SITES, 6, spent_epsilon=1.93, delta=1e-5, update_loss=None)
+    assert "Differential privacy of the whole dataset" not in Page(runs.write(tmp_path, runs.result(sites=sites))).text
 
 
 def test_privacy_of_patients_and_masked_updates_are_shown(tmp_path):
