@@ -21,10 +21,11 @@ from fedward_imaging.cpu import cores
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.annotations.export import find_export
 from fedward_imaging.importing.classes import HospitalTable, read_hospital_table
+from fedward_imaging.importing.migrations import is_begun_by_earlier_release
 from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_imaging.importing.run import import_dicom, preview
 from fedward_imaging.importing.sources import export_of, list_sources
-from fedward_imaging.importing.state import DOWNLOADS, check_places, default_state, is_begun_by_earlier_release
+from fedward_imaging.importing.state import DOWNLOADS, check_places, default_state
 
 
 @dataclass(frozen=True, slots=True)

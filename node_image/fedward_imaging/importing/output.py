@@ -20,6 +20,7 @@ from fedward_imaging.importing.classes import Subject, header_values
 from fedward_imaging.importing.conversion import ENDING
 from fedward_imaging.importing.declarations import MERGED, Declarations
 from fedward_imaging.importing.edits import Edits, file_digest, have_same_content
+from fedward_imaging.importing.migrations import NOT_READ_AGAIN, is_of_earlier_reader
 from fedward_imaging.importing.people import People
 from fedward_imaging.importing.report import ImportReport
 from fedward_imaging.importing.rules import Rules
@@ -28,11 +29,6 @@ from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.files import write_file
 
-_NOT_READ_AGAIN = (
-    "a case is still as Fedward 0.2 read it, unlike newer ones; import its source again to correct contours that "
-    "lost their edge or cross, labels on another phase or with a garbled name, SUV, maps and raw images among "
-    "others, inverted radiographs, and volumes that fell into slices"
-)
 _UNWRITTEN_LABEL = (
     "dataset.json has a label that the rules lack; draw it in the new masks, add it to the rules, or list it as "
     '"undrawn"'
@@ -41,11 +37,6 @@ _MIXED_CONTENT = (
     "raw images, maps, tomosynthesis or 3D ultrasound share a channel with other images; set content: image, raw, "
     "map, tomosynthesis or volume in its rule"
 )
-
-
-def is_of_earlier_reader(record: ImportedCase) -> bool:
-    """Return whether a case was written by a version that may have read its files differently."""
-    return not record.fingerprint.startswith(READER)
 
 
 class Output:
@@ -268,7 +259,7 @@ class Output:
         for record in self.state.records():
             contents[record.name] = self._contents.get(record.name, "")
             if is_of_earlier_reader(record):
-                report.notes.add(record.name, _NOT_READ_AGAIN)
+                report.notes.add(record.name, NOT_READ_AGAIN)
         unusual = {name: content for name, content in contents.items() if content}
         self.state.store("contents", unusual)
         for name in unusual if len(set(contents.values())) > 1 else ():

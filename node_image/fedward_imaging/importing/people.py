@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.dicom.text import repaired
+from fedward_imaging.importing.migrations import with_misread_name
 from fedward_imaging.importing.report import Findings
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import ImportedCase
@@ -145,8 +146,7 @@ class People:
         kept.
         """
         own = self._derive(*patient_of(info, self._rules))
-        misread = replace(info, patient_name=info.patient_name.encode(errors="replace").decode("latin-1"))
-        earlier = self._derive(*patient_of(misread, self._rules))
+        earlier = self._derive(*patient_of(with_misread_name(info), self._rules))
         return earlier if earlier in self._imported and own not in self._imported else own
 
 

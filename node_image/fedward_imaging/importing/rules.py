@@ -49,7 +49,7 @@ def _as_texts(given: Any) -> list[str]:
     items = given if isinstance(given, list | tuple) else [given]
     if not all(type(item) in (str, int) for item in items):
         raise ValueError("give a text or a list of texts, in quotes if they look like something else")
-    return [repaired(str(item)) for item in items]  # rules that 0.2 drafted hold names as it read them
+    return [repaired(str(item)) for item in items]  # stored rules may hold misread names
 
 
 Texts = Annotated[tuple[str, ...], BeforeValidator(_as_texts)]

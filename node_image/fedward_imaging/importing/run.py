@@ -29,7 +29,8 @@ from fedward_imaging.importing.classes import (
 )
 from fedward_imaging.importing.conversion import Outcome, Task, convert
 from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
-from fedward_imaging.importing.output import Output, is_of_earlier_reader
+from fedward_imaging.importing.migrations import READ_AGAIN, REMOVED, is_of_earlier_reader
+from fedward_imaging.importing.output import Output
 from fedward_imaging.importing.people import People
 from fedward_imaging.importing.report import CannotImportError, ImportReport, Progress
 from fedward_imaging.importing.review import UNLABELLED, reviewed_cases
@@ -226,7 +227,7 @@ def _outdated(output: Output, catalogue: Catalogue, report: ImportReport) -> set
     for study in catalogue:
         keys = {series.key for series in study.series}
         for series in study.series:
-            if len(series.series_uids) > 1:  # 0.2 made a case of each slice
+            if len(series.series_uids) > 1:  # a stored case may be a single one of these slices
                 intact |= Counter(header.info.series_uid for header in series.headers)
                 keys |= series.series_uids
         intact |= {series.key: sum(not header.damage for header in series.headers) for series in study.series}
@@ -304,7 +305,7 @@ def _remove_left_out(outdated: set[str], output: Output, report: ImportReport) -
         output.remove(record)
         report.changes["removed"] += 1
         if is_of_earlier_reader(record):
-            report.notes.add(record.name, "a case of Fedward 0.2 was removed: it is left out now, or joined")
+            report.notes.add(record.name, REMOVED)
 
 
 def _tasks(
@@ -382,6 +383,4 @@ def _store(task: Task, outcome: Outcome, output: Output, report: ImportReport) -
         replaced = "the labels replace those of an earlier drawing; to keep both, export them together"
         report.notes.add(place, replaced if record.labels else "the labels of an earlier drawing are removed")
     if is_read_again:
-        report.notes.add(
-            f"{record.name}: {place}", "a case of Fedward 0.2 was read again, and now has other voxels or labels"
-        )
+        report.notes.add(f"{record.name}: {place}", READ_AGAIN)

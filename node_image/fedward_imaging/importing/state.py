@@ -39,8 +39,8 @@ READER = "0.3:"
 
 Change it when the same files give other voxels, so that earlier cases are read again.
 """
-_BEGUN_BY = 6
-"""The SQLite `user_version` of a new import database. One that a release up to 0.5 created keeps 0."""
+_VERSION = 6
+"""The SQLite `user_version` of a new import database."""
 _TABLES = """
 CREATE TABLE IF NOT EXISTS digests (name PRIMARY KEY, files);
 CREATE TABLE IF NOT EXISTS departed (spelling, patient, PRIMARY KEY (spelling, patient));
@@ -217,7 +217,7 @@ def open_state(root: Path, out: Path) -> Iterator[State]:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (out / MARKER).exists():
             _create(root, out)
-    if (folder := _find_records(root, out)) is None:
+    if (folder := find_records(root, out)) is None:
         raise CannotImportError(
             f"{out} was imported with another state than {root}, and its patients would get second pseudonyms; "
             "give that folder as --state, or import everything into a new folder"
@@ -226,15 +226,7 @@ def open_state(root: Path, out: Path) -> Iterator[State]:
         yield state
 
 
-def is_begun_by_earlier_release(root: Path, out: Path) -> bool:
-    """Return whether a release up to 0.5 made the first import into a dataset."""
-    if not (out / MARKER).exists() or (folder := _find_records(root, out)) is None:
-        return False
-    with closing(sqlite3.connect(folder / RECORDS)) as database:
-        return bool(database.execute("PRAGMA user_version").fetchone()[0] < _BEGUN_BY)
-
-
-def _find_records(root: Path, out: Path) -> Path | None:
+def find_records(root: Path, out: Path) -> Path | None:
     """Return the sub-folder of `root` with the import records of the dataset in `out`.
 
     The result is None if the dataset was imported with another state folder or key.
@@ -268,7 +260,7 @@ def _create(root: Path, out: Path) -> None:
     (root / name).mkdir(0o700)
     (root / name / RECORDS).touch(0o600)
     with closing(sqlite3.connect(root / name / RECORDS)) as database:
-        database.execute(f"PRAGMA user_version = {_BEGUN_BY}")
+        database.execute(f"PRAGMA user_version = {_VERSION}")
     write_file(out / MARKER, f"{name} {_pseudonym(key, name)}\n")
 
 
