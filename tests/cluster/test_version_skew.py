@@ -18,7 +18,7 @@ pytestmark = pytest.mark.cluster
 
 def test_both_sides_see_which_site_has_to_upgrade_before_it_gets_a_job(federation):
     north = federation.invite("north", POLICY)
-    federation.start_hub()
+    federation.start_hub(more=["--site-certificate-life=6s"])
     federation.variables = {"PYTHONPATH": os.pathsep.join([str(metadata_folder("0.10.0")), *sys.path])}
     outdated = federation.start_site(north)
     federation.wait_for_connection(north)
@@ -29,7 +29,12 @@ def test_both_sides_see_which_site_has_to_upgrade_before_it_gets_a_job(federatio
     assert (at_hub.level, at_hub.reason) == ("error", "VersionSkew")
     assert at_hub.message.startswith(f"{north} runs 0.10")
     assert at_hub.message in waiting["message"]
-    assert read_secret(federation.hospital, north, CERTIFICATE)["tls.crt"]
+
+    def certificate():
+        return read_secret(federation.hospital, north, CERTIFICATE)["tls.crt"]
+
+    first = certificate()
+    wait_until("the site has renewed its certificate", lambda: certificate() != first)
 
     notice = f"upgrade-this-site-to-{RELEASE.major}-{RELEASE.minor - 1}"
     wait_until("the hospital has the notice", lambda: site_jobs(federation.hospital, north) == [notice])

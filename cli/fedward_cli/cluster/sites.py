@@ -245,7 +245,8 @@ def jobs_of(site: str, run: Kubectl = kubectl) -> list[str]:
     if find(run, "federatedsite", site) is None and find(run, "namespace", naming.site_namespace(site)) is None:
         raise ClusterError(_unknown(site))
     found = listed(run, "sitejobs.fedward.io", *within(naming.site_namespace(site)))
-    return sorted(f"{each['spec']['job']['namespace']}/{each['spec']['job']['name']}" for each in found)
+    jobs = [each["spec"]["job"] for each in found if not each["spec"]["job"]["uid"].startswith(naming.VERSION_NOTICE)]
+    return sorted(f"{job['namespace']}/{job['name']}" for job in jobs)
 
 
 def revoke(site: str, run: Kubectl = kubectl) -> bool:

@@ -18,6 +18,7 @@ from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.integrity.policies import Policies
 from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.erasure import PendingRecords
+from fedward_operator import naming
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity, Model, Script
 
@@ -167,6 +168,24 @@ def test_an_erasure_deletes_an_ended_or_paused_jobs_volume_and_fails_while_a_tra
     command("audit", "patient", "P1", "--erase", code=0 if is_deleted else 1)
 
     assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (is_deleted, "")
+
+
+def test_a_site_that_has_to_upgrade_can_still_erase_a_patient(pod, command):
+    store, job = CohortStore(pod / "state"), plan_for().job
+    store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+    member = Member(pseudonym(KEY, "P1_a"), pseudonym(KEY, "P1"), "training", label="a" * 16)
+    store.write_cohort(job.uid, Cohort(key_id(KEY), (member,)))
+    owner = {"namespace": "fedward", "name": "upgrade-this-site", "uid": f"{naming.VERSION_NOTICE}0123"}
+    notice = site_job(job=owner, plan="north runs 0.10, and the hub needs 0.12 or 0.13; upgrade north", dataset="none")
+    ended = {"status": {"conditions": [{"type": "Completed", "status": "True"}]}}
+    answer(pod, "sitejobs.fedward.io", resource("upgrade-this-site", notice), resource("brain-1", site_job()) | ended)
+    answer(pod, "jobs.batch,persistentvolumeclaims", {"metadata": {"labels": {"fedward.io/site-job": "brain-1"}}})
+    (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
+
+    command("audit", "patient", "P1", "--erase")
+
+    assert store.cohort(job.uid).members[0].label == ""
+    assert "fedward.io/site-job=brain-1" in (pod / "deleted").read_text()
 
 
 @pytest.mark.parametrize(("local", "said"), [((), "Delete the patient's files"), (("head.*",), "fedward decline")])
