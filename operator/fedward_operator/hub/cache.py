@@ -133,7 +133,7 @@ class HubSiteJobView:
         answered: the number of the job's attempt that the site's status refers to.
         admitted: whether the site has agreed to run the job.
         position: the job's position in the site's queue.
-        turn: the priority that the hub requests for the job in the site's queue; None if Fedward 0.2 wrote the SiteJob.
+        turn: the priority that the hub requests for the job in the site's queue; None if it has requested none.
     """
 
     namespace: str

@@ -124,7 +124,7 @@ class Statistics(Frozen):
         """Return whether a channel's intensities are known to be those within the labelled regions."""
         if channel.name in self.whole_scan_channels:
             return False
-        # A site before version 0.12 does not list such channels, but then describes none of its labels either.
+        # Stored statistics may lack that list, but then describe none of their labels either.
         return any(label.is_described for label in self.labels)
 
     @property

@@ -20,8 +20,8 @@ def normalization_of(plan: Plan) -> tuple[Normalization, ...]:
     standardised. Segmentation, bundles and scripts then count only a channel with the exact name CT as CT.
     """
     task = plan.model.built_in_task
-    is_of_0_2 = task is None or task.name_in_plans is None
-    unstated = implied_normalization if is_of_0_2 else default_normalization
+    is_implied = task is None or task.name_in_plans is None
+    unstated = implied_normalization if is_implied else default_normalization
     return plan.training.normalization or unstated(plan.data.modalities)
 
 
@@ -40,7 +40,7 @@ def default_normalization(modalities: Sequence[str]) -> tuple[Normalization, ...
 def implied_normalization(modalities: Sequence[str]) -> tuple[Normalization, ...]:
     """Return the scaling of a segmentation plan that states none: a fixed window only for a channel named exactly CT.
 
-    Stored models and sites of earlier releases depend on this rule, so it must never change. A new plan states its
-    scaling wherever the default differs from it.
+    Stored models depend on this rule, so it must never change. A new plan states its scaling wherever the default
+    differs from it.
     """
     return tuple(_CT if channel_name(channel) == "ct" else _OTHER for channel in modalities)

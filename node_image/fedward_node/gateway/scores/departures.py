@@ -62,7 +62,7 @@ class PartSize:
         counts = Counter(member.patient for member in cohort.members if member.part == part and not member.has_left)
         by_patient = tuple(sorted(counts.values(), reverse=True)) if cohort.members else None
         is_corrected = bool(cohort.changes.changed_scans or cohort.changes.changed_labels)
-        # A trainer of 0.9 names no cases. The counts show its missing ones, but not its corrected ones.
+        # A stored cohort may name no cases. The counts show its missing ones, but not its corrected ones.
         altered = altered_cases(cohort) if is_corrected else set(cohort.altered)
         return cls(
             patients=len(counts),
