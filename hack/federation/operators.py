@@ -191,7 +191,12 @@ class Federation:
         )
 
     def start_site(
-        self, name: str, crash: tuple[str, int] | None = None, token_days: int = 30, more: Sequence[str] = ()
+        self,
+        name: str,
+        crash: tuple[str, int] | None = None,
+        token_days: int = 30,
+        more: Sequence[str] = (),
+        certificate_life: timedelta = timedelta(days=1),
     ) -> Operator:
         """Start the operator of a site that has joined before."""
         token = make(
@@ -200,7 +205,7 @@ class Federation:
             {"spec": {"expirationSeconds": token_days * 24 * 3600}},
         )["status"]["token"]
         now, identity = datetime.now(UTC), Identity(FEDERATION, "site", name)
-        issued = self.authority.issue(identity, [gateway_name(name, FEDERATION)], now, timedelta(days=1))
+        issued = self.authority.issue(identity, [gateway_name(name, FEDERATION)], now, certificate_life)
         certificate = {"tls.crt": issued.cert_pem, "tls.key": issued.key_pem, "ca.crt": issued.ca_pem}
         make_secret(self.hospital, name, "fedward-hub-access", {"token": token.encode()})
         make_secret(self.hospital, name, "fedward-gateway-tls", certificate)

@@ -2,6 +2,7 @@
 
 import os
 import sys
+from datetime import timedelta
 
 import pytest
 from hack.federation.operators import GROUP, POLICY, read_secret, site_jobs
@@ -20,7 +21,7 @@ def test_both_sides_see_which_site_has_to_upgrade_before_it_gets_a_job(federatio
     north = federation.invite("north", POLICY)
     federation.start_hub(more=["--site-certificate-life=6s"])
     federation.variables = {"PYTHONPATH": os.pathsep.join([str(metadata_folder("0.10.0")), *sys.path])}
-    outdated = federation.start_site(north)
+    outdated = federation.start_site(north, certificate_life=timedelta(seconds=6))
     federation.wait_for_connection(north)
     federation.submit("brain", [north])
 

@@ -20,6 +20,7 @@ from fedward_cli.records import (
     Mean,
     ModelRecord,
     Network,
+    PrivacyLoss,
     Problem,
     Release,
     SiteResult,
@@ -136,8 +137,8 @@ def test_report_table_and_python_have_the_overall_curves(tmp_path):
 
 def test_epsilon_is_rated(tmp_path):
     sites = (
-        *runs.site_results(("vain",), 6, spent_epsilon=1.2e6, update_loss={"epsilon": 1.2e6, "delta": 1e-5}),
-        *runs.site_results(("sound",), 6, spent_epsilon=1.93, update_loss={"epsilon": 1.93, "delta": 1e-5}),
+        *runs.site_results(("vain",), 6, spent_epsilon=1.2e6, update_loss=PrivacyLoss(epsilon=1.2e6, delta=1e-5)),
+        *runs.site_results(("sound",), 6, spent_epsilon=1.93, update_loss=PrivacyLoss(epsilon=1.93, delta=1e-5)),
         *runs.site_results(("silent",), 0, nbytes_up=0),
     )
     text = Page(runs.write(tmp_path, runs.result(sites=sites))).text
