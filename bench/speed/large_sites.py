@@ -114,7 +114,11 @@ def _train(site: Path, state: Path) -> dict[str, float]:
     job: Any = SimpleNamespace(folders=[site], state=state, site="north", min_cases=0)
     store = FeatureStore(state / "features.db", b"")
     base = _peak_bytes()
-    with mock.patch.object(near_duplicates, "find_near_copies", wraps=find_near_copies) as search:
+    with (
+        # The site stands for one that is too large for the search.
+        mock.patch("fedward_imaging.datasets.opened.MAX_SEARCHED_CASES", FEW),
+        mock.patch.object(near_duplicates, "find_near_copies", wraps=find_near_copies) as search,
+    ):
         split = load_features(job, plan, 1, lambda _: random.standard_normal(features, np.float32), store)
     fit = exact_fit.ExactFit(FeatureRows([placed.kept for placed in split.training]), classes_in(split.training), [1])
     tensors = exact_fit.first_tensors(features, 1)

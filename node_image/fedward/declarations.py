@@ -30,6 +30,8 @@ class Declared:
         is_held_out: The hospital keeps this labelled case from training and validation, or has set it aside.
         aliases: The other names of the case and its patient, which an opt-out can use.
         scans: Those of the `files` that are no masks.
+        drawn_with: The lot of suspected patients and near-duplicates with whom the case stays in one split, if any.
+        classes: The case's targets with their classes, as far as they may decide the split.
     """
 
     name: str
@@ -43,6 +45,8 @@ class Declared:
     scans: tuple[Path, ...] = ()
     may_have_opted_out: bool = False
     is_held_out: bool = False
+    drawn_with: str | None = None
+    classes: frozenset[tuple[str, str]] = frozenset()
 
 
 class Declarations:

@@ -6,7 +6,7 @@ import hashlib
 import os
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -131,14 +131,30 @@ def groups_of(cases: Sequence[GivenCase]) -> list[str]:
         for link in links:
             neighbours[link].add(("cohort", case.named.patient))
         neighbours["cohort", case.named.patient] |= links
-    groups: dict[tuple[str, str], str] = {}
-    for patient in sorted({case.named.patient for case in cases}):
-        pending = [("cohort", patient)]
+    groups = _connected(neighbours, sorted({case.named.patient for case in cases}))
+    return [groups[case.named.patient] for case in cases]
+
+
+def joined_groups(groups: Sequence[str], lots: Sequence[str | None]) -> dict[str, str]:
+    """Return for each group the first of those with which it is drawn, given each case's group and lot."""
+    neighbours: dict[tuple[str, str], set[tuple[str, str]]] = defaultdict(set)
+    for group, lot in zip(groups, lots, strict=True):
+        if lot is not None:
+            neighbours["cohort", group].add(("lot", lot))
+            neighbours["lot", lot].add(("cohort", group))
+    return _connected(neighbours, sorted(set(groups)))
+
+
+def _connected(neighbours: Mapping[tuple[str, str], set[tuple[str, str]]], names: Sequence[str]) -> dict[str, str]:
+    """Return for each of the cohort's `names` the first one that it is connected with."""
+    first: dict[tuple[str, str], str] = {}
+    for name in names:
+        pending = [("cohort", name)]
         while pending:
-            if (node := pending.pop()) not in groups:
-                groups[node] = patient
-                pending += neighbours[node]
-    return [groups["cohort", case.named.patient] for case in cases]
+            if (node := pending.pop()) not in first:
+                first[node] = name
+                pending += neighbours.get(node, ())
+    return {name: first["cohort", name] for name in names}
 
 
 def files_of(case: object, data: Path) -> list[Path]:

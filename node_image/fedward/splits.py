@@ -13,16 +13,17 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from fedward.declarations import Declarations
-from fedward.given_cases import GivenCase, groups_of, recognise, with_all_names, with_contents
+from fedward.given_cases import GivenCase, groups_of, joined_groups, recognise, with_all_names, with_contents
 from fedward.job_file import Job
 from fedward.withdrawals import check_enforced, match_withdrawals
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.enrolment import Candidate, CohortFolder, Enrolment
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
+from fedward_protocol.datasets.lots import choose_lots, choose_lots_of_folds
 from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, seed_of_split, validation_patients
 from fedward_protocol.datasets.pools import is_pool
-from fedward_protocol.plan import Data
+from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
 T = TypeVar("T")
@@ -171,7 +172,9 @@ def _candidates(
             continue
         is_listed = case.named.patient in listed
         is_held_out = case.declared is not None and case.declared.part not in (None, "training")
-        candidates[case.named] = replace(case.named, part=part, is_listed_for_test=is_listed, is_held_out=is_held_out)
+        candidates[case.named] = replace(
+            case.named, part=part, is_listed_for_test=is_listed, is_held_out=is_held_out, drawn_with=_lot_of(case)
+        )
     return candidates
 
 
@@ -221,9 +224,9 @@ def _warn_of_unknown(cases: Sequence[GivenCase], declarations: Declarations) -> 
 
 def _declarations(root: Path, job: Job) -> Declarations:
     try:
-        from fedward_imaging.programs.declarations import read_declarations
+        from fedward_imaging.programs.declarations import declarations_of_job
 
-        return read_declarations(root, Data.model_validate(job.plan["data"]))
+        return declarations_of_job(root, Plan.model_validate(job.plan), is_external=is_external(job))
     except ModuleNotFoundError as error:  # in a researcher's own image
         _log.warning("the hospital's patients and split are not read without %s; install fedward[imaging]", error.name)
         return Declarations(root)
@@ -238,6 +241,10 @@ def _is_excluded(case: GivenCase) -> bool:
     return case.declared is not None and case.declared.is_excluded
 
 
+def _lot_of(case: GivenCase) -> str | None:
+    return case.declared.drawn_with if case.declared else None
+
+
 def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, proposed: Sequence[Part]) -> list[Part]:
     """Choose each case's split when a job first starts. Excluded cases and `withdrawn` patients become "unused".
 
@@ -246,20 +253,34 @@ def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, 
     are_usable = [not _is_excluded(each) and each.named.patient not in withdrawn for each in cases]
     if is_external(job):
         return ["test" if is_usable else "unused" for is_usable in are_usable]
-    groups = groups_of(cases)
     declared = [each.declared.part if each.declared else None for each in cases]
-    usable = set(compress(groups, are_usable))
-    of_group = _parts_of_groups(_by_part(groups, declared), _by_part(groups, proposed), usable, job)
-    parts: list[Part] = []
-    for group, own, is_usable in zip(groups, declared, are_usable, strict=True):
-        if not is_usable or own == "unused":
-            parts.append("unused")
-        elif own == "test" and of_group[group] != "test":
-            # A listed test case never trains or validates, even if the job does not test it.
-            parts.append("unused")
-        else:
-            parts.append(of_group[group])
+
+    def draw(groups: Sequence[str]) -> list[Part]:
+        usable = set(compress(groups, are_usable))
+        of_group = _parts_of_groups(_by_part(groups, declared), _by_part(groups, proposed), usable, job)
+        parts: list[Part] = []
+        for group, own, is_usable in zip(groups, declared, are_usable, strict=True):
+            if not is_usable or own == "unused":
+                parts.append("unused")
+            elif own == "test" and of_group[group] != "test":
+                # A listed test case never trains or validates, even if the job does not test it.
+                parts.append("unused")
+            else:
+                parts.append(of_group[group])
+        return parts
+
     data = Data.model_validate(job.plan["data"])
+    patients = groups_of(cases)
+    drawn_with = joined_groups(patients, list(map(_lot_of, cases)))
+    if data.fold:
+        are_divided = (
+            is_usable and own in (None, "training") for own, is_usable in zip(declared, are_usable, strict=True)
+        )
+        groups = choose_lots_of_folds(patients, drawn_with, set(compress(patients, are_divided)))
+    else:
+        classes = [each.declared.classes if each.declared else () for each in cases]
+        groups = choose_lots(patients, drawn_with, draw, classes)
+    parts = draw(groups)
     if not data.fits_split:
         return parts
     drawn = [

@@ -55,7 +55,7 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
     assert scores_at("south", again) == scores_at("south", read_result(tmp_path / "first"))
     assert "ScoredAfterTraining" not in {each.reason for each in again.problems}
 
-    # A copy of north validates on two of its training patients, with weights that have passed through the second run.
+    # A copy of north lists two of its training patients for validation. The weights have passed through the second run.
     table = (tmp_path / "first/run/trainers/north/cases.csv").read_text("utf-8-sig")
     held_out = [row["case"] for row in csv.DictReader(table.splitlines()) if row["split"] == "validation"]
     trained = sorted({f"patient{number}" for number in range(8)}.difference(held_out))
@@ -67,8 +67,9 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
 
     score_again(tmp_path / "again/bundle/models/model.safetensors", f"--site=east={copy}", tmp_path / "third")
 
-    warning = f"trained on 2 of the {2 + len(held_out)} validation patients at east"
-    assert warning in (tmp_path / "third/report.html").read_text()
+    table = (tmp_path / "third/run/trainers/east/cases.csv").read_text("utf-8-sig")
+    assert {row["case"] for row in csv.DictReader(table.splitlines()) if row["split"] == "validation"} == set(held_out)
+    assert "SeenCasesLeftOut" in (tmp_path / "third/report.html").read_text()
 
     # Without the first run's key its patients cannot be recognised, which must not pass for an absence of overlap.
     key_file(Folder(tmp_path / "first")).unlink()

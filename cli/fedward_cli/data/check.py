@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,6 @@ from typing import Any
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError, visible
 from fedward_cli.jobs.class_findings import across_sites
-from fedward_cli.jobs.crossing_copies import describe_exposure
 from fedward_cli.jobs.findings import DataFinding, by_cause, of_notices
 from fedward_cli.report.class_table import TABULATED, class_table
 from fedward_cli.report.comparison import short_names
@@ -27,7 +26,6 @@ from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.comparison import Difference, compare_sites
 from fedward_protocol.datasets.inspection import Inspection
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -126,12 +124,8 @@ def check_folders(
     differences += compare_patterns({str(folder): each.brightness for folder, each in surveys.items()})
     sites = dict(zip(surveys, short_names(list(surveys)), strict=True))
     pairs = pairs_of_sites({sites[folder]: each.near_copies for folder, each in surveys.items()})
-    exposure = describe_exposure(pairs)
     for folder, each in surveys.items():
-        each.notices[:] = [
-            replace(notice, setting=exposure) if notice.code == NoticeCode.NEAR_COPIES else notice
-            for notice in (*each.notices, *notices_between_sites(sites[folder], pairs))
-        ]
+        each.notices.extend(notices_between_sites(sites[folder], pairs))
     return CheckReport(data, surveys, differences, targets or {}, pairs)
 
 

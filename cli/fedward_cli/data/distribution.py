@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 from typing import TypeAlias
@@ -82,12 +83,28 @@ def distribute(
     """Return the cases of each site, and then those of the test set if there is one. No patient is divided.
 
     Without a `column`, the sites get their `shares` at random. With one, they differ in it by `skew`, or else each of
-    its values is a site. A patient in `drawn_with` shares the lot of the patient named there.
+    its values is a site. A patient in `drawn_with` shares the lot of the patient named there, unless that leaves a site
+    without patients.
 
     Raises:
         InputError: The patients are too few, or the column does not give each one site.
     """
-    lots = {case.patient: (drawn_with or {}).get(case.patient or "", case.patient) for case in cases}
+    if drawn_with:
+        with suppress(InputError):  # the same error follows below if the lots are not its cause
+            return _distribute(cases, shares, test, seed, column, skew, drawn_with)
+    return _distribute(cases, shares, test, seed, column, skew, {})
+
+
+def _distribute(
+    cases: Sequence[Case],
+    shares: Sequence[float],
+    test: float,
+    seed: int,
+    column: Column | None,
+    skew: float | None,
+    drawn_with: Mapping[str, str],
+) -> dict[str, list[Case]]:
+    lots = {case.patient: drawn_with.get(case.patient or "", case.patient) for case in cases}
     joined = [replace(case, patient=lots[case.patient]) for case in cases]
     patients = _beside_test(joined, test, seed)
     if column is None:

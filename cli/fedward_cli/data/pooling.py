@@ -51,13 +51,13 @@ class _Site:
     Attributes:
         unclassified: The members that have none of the job's classes. A job counts them, and does not use them.
         is_flat: Whether the scans are 2D images.
-        has_near_copies: Whether cases of different patients have nearly the same scan.
+        has_lots: Whether cases of different patients have nearly the same scan.
     """
 
     members: tuple[Member, ...]
     unclassified: frozenset[str]
     is_flat: bool
-    has_near_copies: bool
+    has_lots: bool
 
     @property
     def used(self) -> list[Member]:
@@ -93,7 +93,7 @@ def moved_by_near_copies(
     for site, folder in sites.items():
         # The split of a private job ignores the classes too.
         plain = replace(selection, joins_near_copies=True, min_cases=(min_cases or {}).get(site, 0))
-        if plain.fits_split_to_classes or _read(site, folder, selection).has_near_copies:
+        if plain.fits_split_to_classes or _read(site, folder, selection).has_lots:
             affected[site] = folder
     together = set(members_of(affected, replace(selection, joins_near_copies=True), min_cases=min_cases))
     apart = members_of(affected, replace(selection, joins_near_copies=False), min_cases=min_cases)
@@ -200,7 +200,7 @@ def _split(site: str, dataset: Dataset, earlier: EarlierCases | None) -> _Site:
         members=tuple(Member(site, each.case.name, each.patient, each.split) for each in used),
         unclassified=frozenset(each.case.name for each in used if dataset.folder.is_unclassified(each.case)),
         is_flat=used[0].checked.is_flat,
-        has_near_copies=bool(checked.near_copies.pairs),
+        has_lots=bool(checked.near_copies.pairs or checked.drawn_with),
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
@@ -20,13 +20,16 @@ def cohort_of(run: Folder, site: str) -> Cohort:
     return CohortFolder.of_trainer(run.trainer(site)).read_fixed()
 
 
-def members_by_name(run: Folder, cases: Iterable[tuple[str, str]]) -> dict[tuple[str, str], Member]:
+def members_by_name(
+    run: Folder, cases: Iterable[tuple[str, str]], cohorts: Mapping[str, Cohort] | None = None
+) -> dict[tuple[str, str], Member]:
     """Return the member of a run's cohorts for each of these cases that has one. A case is its site and its name."""
     if not key_file(run).exists():
         return {}
     key = key_file(run).read_bytes()
     names = {(site, pseudonym(key, name)): name for site, name in cases}
-    members = ((site, each) for site in {site for site, _ in names} for each in cohort_of(run, site).members)
+    cohorts = cohorts or {site: cohort_of(run, site) for site in {site for site, _ in names}}
+    members = ((site, each) for site, cohort in cohorts.items() for each in cohort.members)
     return {(site, names[site, each.case]): each for site, each in members if (site, each.case) in names}
 
 

@@ -67,6 +67,7 @@ def of_notices(
             skipped=count if are_skipped else 0,
             affected=0 if are_skipped else count,
             alternatives=notice.alternatives,
+            needs_action=notice.needs_action,
         )
         yield DataFinding(warning, notice.cases, notice.setting)
 

@@ -1,7 +1,8 @@
 """Find the scored cases of a local run whose patients the model has seen, in this run or in an earlier one.
 
 The rules are those of `fedward_protocol.datasets.seen_patients`. The evidence is the runs' cohorts and the scans in
-their data folders, so nothing further is stored about a patient. `overlap_warnings` reports the result.
+their data folders, so nothing further is stored about a patient. `seen_cases` asks before the run, to leave these cases
+out, and `overlap_warnings` reports those that a run has scored all the same.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.folders.run_data import used_data
 from fedward_cli.folders.trained_model import initial_weights_of
 from fedward_protocol.datasets.cohort import Cohort, Member, Part, key_id
+from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.datasets.pools import is_pool, read_pool
 from fedward_protocol.datasets.seen_patients import add_use, earlier_uses, inflates_score, uses_of_near_duplicates
 from fedward_protocol.plan import Plan
@@ -51,14 +53,28 @@ class SeenCase(NamedTuple):
 
 @dataclass(slots=True)
 class Overlap:
-    """The scored cases that a model has seen. If there are `gaps`, the answer for all other cases is unknown."""
+    """The scored cases that a model has seen. If there are `gaps`, the answer for all other cases is unknown.
+
+    Attributes:
+        known: By site, the pseudonyms of the cases whose patients a training site of an earlier run had in any split.
+    """
 
     seen: list[SeenCase] = field(default_factory=list)
     gaps: set[Gap] = field(default_factory=set)
+    known: dict[str, set[str]] = field(default_factory=dict)
+
+
+def cohorts_of(folder: Folder, plan: Plan) -> dict[str, Cohort]:
+    return {site: cohort_of(folder, site) for site in plan.sites}
 
 
 def overlap_within_run(
-    folder: Folder, plan: Plan, near_duplicates: Sequence[set[tuple[str, str]]], *, lists_own_cases: bool
+    folder: Folder,
+    plan: Plan,
+    near_duplicates: Sequence[set[tuple[str, str]]],
+    cohorts: Mapping[str, Cohort] | None = None,
+    *,
+    lists_own_cases: bool,
 ) -> Overlap:
     """Find the scored cases of which this run has used a duplicate or a near-duplicate, at any of its sites.
 
@@ -66,13 +82,15 @@ def overlap_within_run(
 
     Args:
         near_duplicates: The groups that the data check has found, with the site and the name of each case.
+        cohorts: The cohorts by site, if they are not yet the run's own.
         lists_own_cases: Whether the job's own code finds the cases.
     """
     overlap = Overlap()
     if not plan.rounds.count:
         return overlap
     cases = {case for group in near_duplicates for case in group}
-    members = members_by_name(folder, cases)
+    cohorts = cohorts or cohorts_of(folder, plan)
+    members = members_by_name(folder, cases, cohorts)
     if lists_own_cases:
         # A member without files may have a case's name by chance.
         members = {case: member for case, member in members.items() if member.image}
@@ -84,7 +102,7 @@ def overlap_within_run(
         groups.append([(site, members[site, name]) for site, name in enrolled])
     if not lists_own_cases:
         # Only then does a fingerprint come from the voxels. It also finds scans that are too small to be searched.
-        groups += _cases_by_scan(folder, plan)
+        groups += _cases_by_scan(cohorts)
     uses = {(site, member): member.part for group in groups for site, member in group}
     for (site, member), use in uses_of_near_duplicates(uses, groups).items():
         if inflates_score(use, member.part) and not member.has_left:
@@ -92,12 +110,13 @@ def overlap_within_run(
     return overlap
 
 
-def overlap_with_ancestors(folder: Folder, plan: Plan) -> Overlap:
+def overlap_with_ancestors(folder: Folder, plan: Plan, cohorts: Mapping[str, Cohort] | None = None) -> Overlap:
     """Find the scored cases whose patients, scans or near-duplicates have trained or validated `model.initial`."""
     overlap = Overlap()
     if plan.model.initial is None:
         return overlap
-    scored = [(site, cohort_of(folder, site.name)) for site in sites_of_run(folder, plan)]
+    cohorts = cohorts or cohorts_of(folder, plan)
+    scored = [(site, cohorts[site.name]) for site in sites_of_run(folder, plan) if site.name in cohorts]
     if not any(cohort.members for _, cohort in scored):
         overlap.gaps.add(Gap.OWN_CASES)
         return overlap
@@ -111,6 +130,7 @@ def overlap_with_ancestors(folder: Folder, plan: Plan) -> Overlap:
         for other, of_other in earlier:
             known += of_other.as_earlier(is_same_dataset=other.data == site.data)
         uses = earlier_uses(cohort.members, known)
+        overlap.known[site.name] = {member.case for member in cohort.members if member.patient in uses}
         only_validates = _is_pool_of_validation(site)
         for member in _scored_members(cohort):
             split = "validation" if only_validates else member.part
@@ -119,6 +139,14 @@ def overlap_with_ancestors(folder: Folder, plan: Plan) -> Overlap:
             elif inflates_score(similar.get((site.name, member)), split):
                 overlap.seen.append(SeenCase(site.name, member, similar[site.name, member], is_near_duplicate=True))
     return overlap
+
+
+def left_out_as_seen(folder: Folder, site: str) -> set[str]:
+    """Return the pseudonyms of the cases that a site has not scored because the model has seen them."""
+    listed = CohortFolder.of_trainer(folder.trainer(site)).read_seen()
+    return {
+        member.case for member in cohort_of(folder, site).members if member.case in listed and member.part == "unused"
+    }
 
 
 def initial_history(folder: Folder) -> ModelHistory:
@@ -138,10 +166,10 @@ def _at_present_place(earlier: RunSite, scored: Sequence[tuple[RunSite, Cohort]]
     return earlier
 
 
-def _cases_by_scan(folder: Folder, plan: Plan) -> Iterable[list[tuple[str, Member]]]:
+def _cases_by_scan(cohorts: Mapping[str, Cohort]) -> Iterable[list[tuple[str, Member]]]:
     by_scan = defaultdict(list)
-    for site in plan.sites:
-        for member in cohort_of(folder, site).members:
+    for site, cohort in cohorts.items():
+        for member in cohort.members:
             if member.image:
                 by_scan[member.image].append((site, member))
     return by_scan.values()

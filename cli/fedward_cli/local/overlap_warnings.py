@@ -1,4 +1,7 @@
-"""Report which scored patients the model of a local run has seen. `overlap` finds them."""
+"""Report the cases that a local run has left out because its model has seen them, and those that it has scored anyway.
+
+A begun job keeps its cohort, a private job leaves out no near-duplicate, and a program may list its own cases.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,16 @@ from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.cohorts import SCORED_AFTER_TRAINING
-from fedward_cli.local.overlap import Gap, Overlap, SeenCase, overlap_with_ancestors, overlap_within_run
+from fedward_cli.local.overlap import (
+    Gap,
+    Overlap,
+    SeenCase,
+    left_out_as_seen,
+    overlap_with_ancestors,
+    overlap_within_run,
+)
 from fedward_cli.records import WARNINGS, DataWarning, Problem, Result, Warnings, parse, write_record
-from fedward_cli.records.findings import OVERLAP_UNKNOWN
+from fedward_cli.records.findings import OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
 from fedward_cli.report.wording import plural
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.cohort import Part
@@ -34,6 +44,10 @@ def with_overlap(result: Result, folder: Folder, job: JobFile, own: Overlap, ear
     reported = set(own.seen)
     further = Overlap([each for each in earlier.seen if each not in reported], earlier.gaps)
     problems = (*result.problems, *scored_after_training(folder, folder.read_plan(), job, further))
+
+    for name in (site.name for site in result.sites if left_out_as_seen(folder, site.name)):
+        detail = "cases whose patients or scans the model has seen are not scored; the site's trainer log names them"
+        problems += (Problem(reason=SEEN_CASES_LEFT_OUT, site=name, detail=detail),)
 
     affected = {each.site for each in (*own.seen, *earlier.seen) if each.member.part == "test"}
     sites = []

@@ -39,6 +39,7 @@ from fedward_cli.local.outdated import changed_sites, reading_data
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import check_trainer_installed
 from fedward_cli.local.running import Run
+from fedward_cli.local.seen_cases import leave_out_seen_cases
 from fedward_cli.local.tracker import check_installed, tracked
 from fedward_cli.records import (
     WARNINGS,
@@ -124,6 +125,7 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
                 _review_declarations(folder, job, view.say, is_complete=before is not None)
                 if found is None and has_work and attempt.plan.rounds.count:
                     found = SiteData(near_copies=near_copies_of_program(job))
+            leave_out_seen_cases(folder, job, attempt.plan, found.near_copies if found else [], view.say_about_data)
             for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)

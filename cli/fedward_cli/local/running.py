@@ -476,7 +476,7 @@ class Run:
             again = self.testing is not None
             own = record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data, again=again)
             result = with_overlap(result, self.folder, self.job, own, self.earlier_overlap)
-            result = with_held_out_sets(result, self.folder, self.attempt.plan)
+            result = with_held_out_sets(result, self.folder, self.attempt.plan, self.earlier_overlap)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)
         elif self.testing is not None:
             return result  # the stored result stays, because the model is complete whatever becomes of the test

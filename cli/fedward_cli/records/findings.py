@@ -29,6 +29,7 @@ TEST_EMPTY = "there is no test patient, or fewer than minCases"
 """The cause in the warning about the sites whose test has no score."""
 LABELS_CONTRADICTED = "LabelsContradicted"
 OVERLAP_UNKNOWN = "OverlapUnknown"
+SEEN_CASES_LEFT_OUT = "SeenCasesLeftOut"
 WRONG_LABELS_LEARNT = "WrongLabelsLearnt"
 
 

@@ -282,7 +282,8 @@ def split_term(split: Split, result: Result) -> str:
     if split != "external":
         return split
     if overlap_of(split, result) == "found":
-        return "overlapping test"
+        # Some cases of a begun or a private job could not be left out.
+        return "non-independent test"
     sites = [site for site in result.sites if site.is_external]
     held_out = [site for site in sites if site.is_held_out_set]
     if held_out and held_out == sites:

@@ -206,6 +206,7 @@ class Notice:
         alternatives: the statements that `message` joins, if each of the cases has only some of them.
         is_about_unread_file: a file that may declare patients or a split cannot be read, which concerns programs too.
         misread_targets: the targets that cannot be predicted until the dataset follows the remedy.
+        needs_action: False for a note, which only shows what Fedward has done.
     """
 
     code: str
@@ -217,6 +218,7 @@ class Notice:
     alternatives: tuple[str, ...] = ()
     is_about_unread_file: bool = field(default=False, compare=False)
     misread_targets: tuple[str, ...] = field(default=(), compare=False)
+    needs_action: bool = True
 
     @property
     def remedy_without_setting(self) -> str:
@@ -229,6 +231,26 @@ def notice_about(
 ) -> tuple[Notice, ...]:
     """Return one warning about these cases, or none if there are none."""
     return (Notice(code, len(cases), message, remedy, tuple(cases), setting),) if cases else ()
+
+
+@dataclass(frozen=True, slots=True)
+class Suspicion:
+    """The patients that folders, a column or paths seem to give, although nothing declares them.
+
+    Attributes:
+        patients: the suspected patient of each case, by its first image file.
+        sign: what shows them, such as "their folders". It may leave the site.
+        remedy, setting: how to declare them, as in `Notice`.
+        rests_on_classes: only the cases' classes make a column look like patients.
+        joins_declared: it holds although the cases have declared patients.
+    """
+
+    patients: Mapping[Path, str]
+    sign: str
+    remedy: str
+    setting: str = ""
+    rests_on_classes: bool = False
+    joins_declared: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,11 +308,12 @@ class Folder:
         has_distinct_patients: the site declares that cases belong to different patients, unless a source joins them.
         origins: if the dataset is a pool of other datasets, the origin of each case by its name.
         split_files: the lists and tables whose split is followed.
-        split_fault: the arguments of the `RefusedError` that says why the dataset's own split cannot be read.
+        split_fault: why the dataset's own split cannot be followed.
         patient_tables: the tables beside a standard layout whose patients the split keeps together.
         absent_names: the names in `split_files` that fit no case.
         ignores_labels: the dataset is read as "unlabelled", without masks and classes.
         patients_fault: why a table that would have given the cases their patients cannot be used.
+        suspicions: the signs of patients that the dataset does not declare, apart from the names of the cases.
     """
 
     format: str
@@ -326,11 +349,12 @@ class Folder:
     has_distinct_patients: bool = False
     origins: Mapping[str, Origin] = field(default_factory=dict)
     split_files: tuple[Path, ...] = ()
-    split_fault: tuple[Reason, str, str] | None = None
+    split_fault: RefusedError | None = field(default=None, compare=False)
     patient_tables: tuple[Path, ...] = ()
     absent_names: tuple[str, ...] = ()
     ignores_labels: bool = False
     patients_fault: RefusedError | None = field(default=None, compare=False)
+    suspicions: tuple[Suspicion, ...] = field(default=(), compare=False)
 
     @property
     def skips_slices(self) -> bool:

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Folder, Notice
-from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys, read_description
+from fedward_imaging.datasets.description import DESCRIPTION, Description, meant_key, own_keys, read_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.files import walk_with_lost
@@ -71,7 +71,7 @@ class DeclaredFiles:
         has_patient_table: A table of labels has a column of patients.
         foreign: The files that are named like a declaration, cannot be read as one, and declare no patient or split.
         has_damaged_classes: One of the `foreign` files may be a table of classes with a mistake.
-        split_fault: The arguments of the error for a list of a split that cannot be opened.
+        split_fault: The error for a list of a split that cannot be opened.
         unopened: The other tables and lists that cannot be opened, each with the cause.
         table_fault: The error of one of them that would have been searched for patients.
         has_exclusions: A file is named like a list of excluded cases.
@@ -82,7 +82,7 @@ class DeclaredFiles:
     has_patient_table: bool = False
     foreign: tuple[Path, ...] = ()
     has_damaged_classes: bool = False
-    split_fault: tuple[Reason, str, str] | None = None
+    split_fault: RefusedError | None = None
     unopened: tuple[tuple[Path, str], ...] = ()
     table_fault: RefusedError | None = None
     has_exclusions: bool = False
@@ -199,8 +199,10 @@ def _has_own_key(document: Any, keys: Set[str]) -> bool:
         return False
     if not keys.isdisjoint(document):
         return True
-    if any(_plain_key(key) in _PROTECTING_KEYS for key in document):
-        return True
+    for key in document:
+        meant = meant_key(key) or key
+        if _plain_key(meant) in _PROTECTING_KEYS or meant in ("splitColumn", "oneCasePerPatient"):
+            return True
     # Other programs count or list their patients under this key.
     patients = _patients_in(document)
     return isinstance(patients, dict) and any(isinstance(patient, str | int) for patient in patients.values())
@@ -214,7 +216,7 @@ def _patients_in(document: Any) -> Any:
     """Return the value of "patients" in any spelling; None if there is no such key."""
     if isinstance(document, dict):
         for key, value in document.items():
-            if _plain_key(key) == "patients":
+            if _plain_key(key) == "patients" or meant_key(key) == "patients":
                 return value
     return None
 
@@ -312,7 +314,9 @@ def _with_unopened_lists(
                 _check_opens(path, title=f"a table that may have a column which {DESCRIPTION} names")
             found = replace(found, table_fault=TableError(path, cause, remedy=RESTORE))
         if title := _title_as_split(path, description):
-            found = replace(found, split_fault=found.split_fault or (Reason.MALFORMED, f"{title} {cause}", RESTORE))
+            found = replace(
+                found, split_fault=found.split_fault or RefusedError(Reason.MALFORMED, f"{title} {cause}", RESTORE)
+            )
         else:
             unopened.append((path, cause))
     return replace(found, unopened=tuple(unopened))

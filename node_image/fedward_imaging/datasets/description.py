@@ -254,12 +254,21 @@ def own_keys() -> frozenset[str]:
     return frozenset(key for key in (*_checked_keys(), *_UNCHECKED_KEYS) if not key.islower())
 
 
+def meant_key(key: str) -> str | None:
+    """Return the key of dataset.json that `key` is, or misspells."""
+    spellings = {each.lower(): each for each in _checked_keys()}
+    written = key[:64].strip().lower()
+    # One wrong or swapped letter weighs more than a missing one, in a short key such as "patients".
+    of_same_length = [each for each in spellings if len(each) == len(written)]
+    close = difflib.get_close_matches(written, spellings, n=1, cutoff=0.9)
+    close += difflib.get_close_matches(written, of_same_length, n=1, cutoff=0.87)
+    return spellings[close[0]] if close else None
+
+
 def _check_spelling(document: dict[str, Any]) -> None:
-    spellings = {key.lower(): key for key in _checked_keys()}
     lists_cases = "scanPath" in document or "caseTable" in document
     for key in document.keys() - _checked_keys():
-        if close := difflib.get_close_matches(key[:64].strip().lower(), spellings, n=1, cutoff=0.9):
-            meant = spellings[close[0]]
+        if meant := meant_key(key):
             is_pattern = any(f"{{{name}}}" in str(document[key]) for name in PLACEHOLDERS)
             if meant not in _PATH_KEYS or is_pattern or (lists_cases and meant not in document):
                 raise invalid(f'has the key "{key[:64]}"', f'spell it "{meant}"')

@@ -98,6 +98,10 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
     if not (_in_split(members, TRAINING) or selection.is_external):
         detail = f"{len(checked.cases)} cases found, {skipped} of them unusable, none left to train on"
         raise RefusedError(Reason.DATASET_EMPTY, detail)
+    if selection.is_external and not members and checked.dataset.enrolment.follows_other_jobs():
+        raise RefusedError(
+            Reason.DATASET_EMPTY, "the model has seen every usable case", "evaluate it on other patients"
+        )
     listed = [each for each in members if not folder.is_unclassified(each.case)]
     unclassified = [each for each in members if folder.is_unclassified(each.case)]
     training = _in_split(listed, TRAINING)

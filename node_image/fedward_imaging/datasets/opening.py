@@ -82,7 +82,7 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
     """
     declared = read_declared_files(root, selection.data.format)
     if declared.split_fault:
-        raise RefusedError(*declared.split_fault)
+        raise declared.split_fault
     has_opt_outs = any(not line.is_header for line in read_opt_outs(root).lines)
     if has_opt_outs and declared.has_unread_patients:
         detail = 'has "patients" in a form that is not read, so an opt-out could miss scans'

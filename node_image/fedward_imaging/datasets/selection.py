@@ -32,9 +32,10 @@ class Selection:
             The job chooses the classes and the split, so a number without such cases would show a diagnosis.
         counts_empty_targets: The same holds for a row whose target is empty. A private job needs this, because a
             column such as a tumour's grade is filled for one diagnosis only.
-        searches_near_copies: False for the trainer of an external site, which draws no split.
-        joins_near_copies: A drawn split keeps near-duplicates together. A private job must not: one patient's scan
-            would decide whether others train or are scored, and the noise covers only that patient's own contribution.
+        searches_near_copies: False for a caller that only compares the cases with a cohort.
+        joins_near_copies: Scans and classes may decide who is drawn together. In a private job only names may: one
+            patient's scan would decide whether others train or are scored, and the noise covers only that patient's
+            own contribution.
         min_cases: The `minCases` of the hospital's policy, to which `data.fitSplit` fits the drawn groups.
         ct_channels: The channels that the job clips to a window of Hounsfield units, whatever their names.
         refuses_misreadings: False if a refusal would prevent nothing, because the job has begun, or because a program
@@ -83,7 +84,6 @@ class Selection:
             counts_other_classes=True,
             counts_empty_targets=is_private,
             joins_near_copies=not may_be_private(plan.training, plan.evaluation, plan.model.script),
-            searches_near_copies=not is_external,
             min_cases=min_cases,
             ct_channels=ct_channels(plan),
         )

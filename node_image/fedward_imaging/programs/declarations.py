@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import re
+from collections import Counter
 from contextlib import suppress
 from dataclasses import replace
 from itertools import product
@@ -14,25 +15,29 @@ from pathlib import Path
 from typing import cast
 
 from fedward.declarations import Declarations, Declared
+from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.opening import (
+    CheckedDataset,
     Dataset,
     DeclaredCase,
     Exclusion,
+    Reader,
     notices_for_program,
     open_dataset,
     open_without_labels,
+    recorded_reader,
 )
-from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.selection import Selection, may_be_private
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
 from fedward_protocol.parsing.json_text import JsonError, parse_json
-from fedward_protocol.plan import Data
+from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
 _HELD_OUT = {
@@ -44,15 +49,19 @@ _HELD_OUT = {
 _log = logging.getLogger(__name__)
 
 
-def read_declarations(root: Path, data: Data) -> Declarations:
+def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_private: bool = True) -> Declarations:
     """Return the patients, splits, exclusions and opt-outs that the hospital has declared for a dataset's cases.
 
     The result has no cases if Fedward cannot read the folder's layout, which only the training program may know.
 
+    Args:
+        draws_split: The caller is going to divide the patients.
+        is_private: The job may state an ε. Otherwise a new split requires reading the scans, to find near-duplicates.
+
     Raises:
         RefusedError: a declaration is damaged, or the dataset's patients, split or `setAside` cannot be followed.
     """
-    dataset = open_if_known(root, data.with_known_format())
+    dataset = open_if_known(root, data.with_known_format(), joins_near_copies=not is_private)
     if dataset is None:
         return Declarations(root)
     for notice in dataset.folder.notices:
@@ -65,13 +74,48 @@ def read_declarations(root: Path, data: Data) -> Declarations:
         refusals |= dict.fromkeys(unread.cases, unread.error())
     for notice in notices_for_program(dataset):
         _log.warning("%s. %s", notice.message, notice.remedy_without_setting)
-    cases = [
-        replace(_declared(declared, data), refusal=refusals.get(declared.case.name)) for declared in dataset.declared()
-    ]
+    if draws_split and not dataset.folder.ignores_labels:  # otherwise a mask may count as a scan without a patient
+        dataset.check_patients()
+    checked = _checked(dataset) if draws_split and not is_private else None
+    lots = _lots(checked) if checked else dataset.suspected_lots()
+    copies = checked.copies_of_held_out if checked else frozenset()
+    cases = []
+    for found in dataset.declared():
+        classes = frozenset(() if is_private else found.case.classes.items())
+        case = replace(_declared(found, data), drawn_with=lots.get(found.patient), classes=classes)
+        if case.name in copies:
+            case = replace(case, part="unused")
+        cases.append(replace(case, refusal=refusals.get(found.case.name)))
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
 
-def open_if_known(root: Path, data: Data) -> Dataset | None:
+def declarations_of_job(root: Path, plan: Plan, *, is_external: bool) -> Declarations:
+    """Return `read_declarations` for a site of the job with this plan."""
+    is_private = may_be_private(plan.training, plan.evaluation, plan.model.script)
+    return read_declarations(root, plan.data, draws_split=not is_external, is_private=is_private)
+
+
+def _checked(dataset: Dataset) -> CheckedDataset[None] | None:
+    """Read the scans for a new split; None if the job has begun, or a built-in task would refuse the folder."""
+    if dataset.enrolment.has_begun():
+        return None
+    read: Reader[None] = recorded_reader(dataset.channels, reading_threads())
+    try:
+        return dataset.check(read)
+    except RefusedError:
+        return None
+
+
+def _lots(checked: CheckedDataset[None]) -> dict[str, str]:
+    """Return the lot of each declared patient who is drawn together with others."""
+    # Exact copies have become one patient, and the program uses both.
+    pairs = zip(checked.dataset.declared(), checked.cases, strict=False)
+    lots = {own.patient: checked.drawn_with.get(placed.patient, placed.patient) for own, placed in pairs}
+    sizes = Counter(lots.values())
+    return {patient: lot for patient, lot in lots.items() if sizes[lot] > 1}
+
+
+def open_if_known(root: Path, data: Data, *, joins_near_copies: bool = True) -> Dataset | None:
     """Open a program's dataset; None if Fedward does not know its layout.
 
     Raises:
@@ -81,7 +125,9 @@ def open_if_known(root: Path, data: Data) -> Dataset | None:
     wanted = data.wanted_classes
     for targets in [wanted, None] if wanted else [None]:
         try:
-            return open_dataset(root, Selection(data, targets=targets, refuses_misreadings=False))
+            return open_dataset(
+                root, Selection(data, targets=targets, joins_near_copies=joins_near_copies, refuses_misreadings=False)
+            )
         except RefusedError as refused:
             if isinstance(refused, UnreadableOptOutsError) or refused.reason is Reason.MALFORMED:
                 raise
@@ -89,7 +135,11 @@ def open_if_known(root: Path, data: Data) -> Dataset | None:
     if name := _file_that_holds_out(root):
         raise RefusedError(reason, f"{name} holds out cases, which cannot be kept from the program: {cause}")
     has_files = reason not in (Reason.DATASET_EMPTY, Reason.DATASET_UNREADABLE)
-    if has_files and (dataset := open_without_labels(root, Selection(data, refuses_misreadings=False))):
+    if has_files and (
+        dataset := open_without_labels(
+            root, Selection(data, joins_near_copies=joins_near_copies, refuses_misreadings=False)
+        )
+    ):
         return dataset
     _log.warning("the program alone decides on patients and splits, because Fedward finds no cases: %s", cause)
     return None

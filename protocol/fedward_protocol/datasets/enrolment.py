@@ -26,7 +26,7 @@ from fedward_protocol.datasets.cohort import (
 )
 from fedward_protocol.datasets.cohort_names import NameQuery, other_names
 from fedward_protocol.datasets.cohort_search import CohortIndex
-from fedward_protocol.datasets.held_out import parts_in_study
+from fedward_protocol.datasets.held_out import HELD_OUT_PARTS, parts_in_study
 from fedward_protocol.datasets.name_index import Named, plain_path
 from fedward_protocol.datasets.opt_out_matching import LineMatch, Matches, match_lines, without_ending
 from fedward_protocol.datasets.opt_outs import Line, names_in_line, read_opt_outs
@@ -68,6 +68,8 @@ class CohortFolder:
         found: the file in which the training program reports the cohort after reading the data.
         erased: the pseudonyms of the patients who have opted out, and whose data the trainer process has erased from
             the job's files.
+        seen: the pseudonyms of the cases that a local run has found among the model's training data at other sites,
+            one on each line. They are not scored.
     """
 
     def __init__(self, path: Path) -> None:
@@ -77,6 +79,7 @@ class CohortFolder:
         self.fixed = path / "fixed.json"
         self.found = path / "found.json"
         self.erased = path / "erased"
+        self.seen = path / "seen"
 
     @classmethod
     def of_trainer(cls, state: Path) -> CohortFolder:
@@ -98,6 +101,9 @@ class CohortFolder:
         """
         return read_cohort(self.fixed) if os.path.lexists(self.fixed) else Cohort()
 
+    def read_seen(self) -> set[str]:
+        return set(self.seen.read_text("ascii").split()) if self.seen.exists() else set()
+
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
@@ -116,7 +122,7 @@ class Candidate:
         table_patient: the patient's name in a table, which an opt-out can use in place of `patient`.
         scans: those of the `files` that are no masks. The cohort can be searched for their names.
         declared_patient: the patient's name before they were joined with another, which an opt-out can use too.
-        drawn_with: the name of the group of patients with near-duplicates that this patient belongs to, if any.
+        drawn_with: the lot of suspected patients and near-duplicates that this patient belongs to, if any.
         content: a SHA-256 of all that the case means, which ignores its files' times and its labels' numbers; empty
             if that cannot be known.
         spacing: the size of the scans' voxels, if it is known.
@@ -394,7 +400,9 @@ class Enrolment:
         former = [self._member(replace(each, name=each.former_name)) for each in candidates if each.former_name]
         uses = earlier_uses([*members, *former], [*earlier, *self._draft])
         if self._is_external:
-            return _without_seen_patients(members, uses, say)
+            lots = self._lots(candidates).values()
+            seen = {patient for patient, use in uses.items() if inflates_score(use, "test")}
+            return self._without_seen(members, seen.union(*(lot for lot in lots if lot & seen)), candidates, say)
 
         listed = {self._pseudonym(each.patient) for each in candidates if each.is_listed_for_test}
         if trained := listed & _patients_in(uses, "training"):
@@ -413,7 +421,28 @@ class Enrolment:
             say(f"{len(tested)} test patients of model.initial are left out, and stay fit for a test")
 
         members = self._with_near_duplicates(members, uses, candidates)
-        return [replace(member, part=self._part_after(member, uses.get(member.patient))) for member in members]
+        members = [replace(member, part=self._part_after(member, uses.get(member.patient))) for member in members]
+        return self._without_seen(members, set(), candidates, say)
+
+    def _without_seen(
+        self, members: Sequence[Member], patients: set[str], candidates: Sequence[Candidate], say: Callable[[str], None]
+    ) -> list[Member]:
+        """Leave out the scored cases of these `patients`, and those that a local run has listed as seen."""
+        listed = self._folder.read_seen() if self._folder else set()
+        scored = (member for member in members if member.part in HELD_OUT_PARTS)
+        seen = {member.case for member in scored if member.patient in patients or member.case in listed}
+        if seen:
+            names = ", ".join(each.name for each in candidates if self._pseudonym(each.name) in seen)
+            say(f"{len(seen)} cases are not scored, because the model has seen their patients or scans: {names}")
+        return [replace(member, part="unused") if member.case in seen else member for member in members]
+
+    def _lots(self, candidates: Sequence[Candidate]) -> dict[str, set[str]]:
+        """Return the pseudonyms of the patients in each lot."""
+        lots = defaultdict(set)
+        for case in candidates:
+            if case.drawn_with:
+                lots[case.drawn_with].add(self._pseudonym(case.patient))
+        return lots
 
     def _joining(self, candidates: Sequence[Candidate]) -> list[Member]:
         """Return a member for each case that may join the cohort, in the split of a job without ancestors."""
@@ -434,12 +463,10 @@ class Enrolment:
         self, members: Sequence[Member], uses: Mapping[str, Part], candidates: Sequence[Candidate]
     ) -> list[Member]:
         """Give each new patient the split that their near-duplicates had in the earlier jobs."""
-        groups: defaultdict[str, set[str]] = defaultdict(set)
+        groups = self._lots(candidates)
         listed = set()
         held_out = set()
         for case in candidates:
-            if case.drawn_with:
-                groups[case.drawn_with].add(self._pseudonym(case.patient))
             if case.is_listed_for_test:
                 listed.add(self._pseudonym(case.patient))
             if case.is_held_out:
@@ -640,16 +667,6 @@ def _patients_in(uses: Mapping[str, Part], part: Part) -> set[str]:
 
 def _leave_out(members: Sequence[Member], patients: set[str]) -> list[Member]:
     return [replace(each, part="unused") if each.patient in patients else each for each in members]
-
-
-def _without_seen_patients(
-    members: Sequence[Member], uses: Mapping[str, Part], say: Callable[[str], None]
-) -> list[Member]:
-    """Leave the patients whom the model has seen out of an external test."""
-    seen = {patient for patient, use in uses.items() if inflates_score(use, "test")}
-    if seen:
-        say(f"{len(seen)} patients are left out of the test, because they trained or validated model.initial")
-    return _leave_out(members, seen)
 
 
 def _within_earlier_test(members: Sequence[Member], uses: Mapping[str, Part], listed: set[str]) -> list[Member]:

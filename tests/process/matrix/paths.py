@@ -3,6 +3,7 @@
 import csv
 import functools
 import json
+import re
 from collections import defaultdict
 from pathlib import Path
 
@@ -22,12 +23,10 @@ from fedward_cli.data.pooling import members_of, write_pool
 from fedward_cli.data.split import split_dataset
 from fedward_cli.folders.bundles import write_classifier_bundle
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
+from fedward_cli.folders.run_cohorts import cohort_of, key_file
 from fedward_cli.jobs.site_data import near_copies_of_program, survey_sites
-from fedward_cli.local.overlap import overlap_with_ancestors
 from fedward_cli.local.request import Request
 from fedward_cli.main import app
-from fedward_cli.records import read_result
 from fedward_imaging.datasets.cases import SPLITS
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.enrolment import EarlierCases
@@ -97,7 +96,8 @@ def _program_cases(root, **data):
 
 def program_with_own_list(root, _):
     files = sorted(root.glob("images/*"))
-    splits = [federation_at(root, **_drawn(seed)).split(files, [each.stem for each in files]) for seed in SEEDS]
+    federations = [federation_at(root, code={"train.py": "task.submit(model, 1)"}, **_drawn(seed)) for seed in SEEDS]
+    splits = [federation.split(files, [each.stem for each in files]) for federation in federations]
     draws = [{file.stem: part for part in SPLITS for file in getattr(each, part)} for each in splits]
     return Outcome(draws, _copies_in_own_list(root))
 
@@ -146,16 +146,12 @@ def evaluation(root, out):
     deliver(model.out, model.read_plan(), _segmentation_weights(out.parent))
     run = Folder(out / "evaluation")
 
-    output = fedward("evaluate", model.out, f"east={root}", "--out", run.out)
-    assert "none found" not in output  # the model has seen a near-duplicate
+    fedward("evaluate", model.out, f"east={root}", "--out", run.out)
 
     rows = list(csv.DictReader((run.trainer("east") / "cases.csv").read_text("utf-8-sig").splitlines()))
     notes = [(row["scan_notes"], [row["case"]]) for row in rows]
-    # The run's warning names no case, so it is attributed to those that it counts.
-    seen = {each.member for each in overlap_with_ancestors(run, run.read_plan()).seen}
-    members = members_by_name(run, [("east", row["case"]) for row in rows])
-    counted = [name for (_, name), member in members.items() if member in seen]
-    notes += [(problem.reason, counted) for problem in read_result(run.out).problems]
+    log = "".join(file.read_text() for file in run.out.rglob("*east*.log"))
+    notes += [("not scored", names.split(", ")) for names in re.findall(r"seen their patients or scans: (.+)", log)]
     return Outcome([{row["case"]: row["split"] for row in rows}], _by_case(notes))
 
 

@@ -92,9 +92,9 @@ TRAINING = PLACEMENT | {
     "missing mask": [unused, noted("LabelMissing")],
 }
 OWN_LIST = PLACEMENT | {
-    # Only the job's own code reads the voxels before the split, so copies are reported and not joined.
-    "copy": [noted("NearCopies")],
-    "near-duplicate": [noted("NearCopies")],
+    # The job's own list has both copies, so they share a split.
+    "copy": [with_original, noted("NearCopies")],
+    "near-duplicate": [with_original, noted("NearCopies")],
     "missing mask": "The job's own code finds the labels.",
 }
 PREDICTION = {
@@ -124,8 +124,8 @@ MATRIX = {
     "continuation": TRAINING,
     "evaluation": PLACEMENT
     | {
-        "near-duplicate": [only_tested, noted("ScoredAfterTraining")],
-        "second visit": [only_tested, noted("ScoredAfterTraining")],
+        "near-duplicate": [unused, noted("not scored")],
+        "second visit": [unused, noted("not scored")],
         "no geometry": [only_tested, noted("no geometry")],
     },
     "prediction": PREDICTION,

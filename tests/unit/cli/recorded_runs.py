@@ -49,7 +49,7 @@ def tumour_plan(data=None, **sections):
     return a_plan(data=data, training={"patch": [32, 32, 4], "spacing": [2, 2, 5]}, **sections)
 
 
-def recorded_run(out, sites, parent=None, external=(), data=None):
+def recorded_run(out, sites, parent=None, external=(), data=None, before_cohorts=lambda run, plan: None):
     """Return a run on the folders `sites` that starts from the model of the run `parent`."""
     plan = tumour_plan(data, sites=sorted(sites), job={"name": out.name, "namespace": "a", "uid": f"uid-of-{out.name}"})
     changes = {"evaluation": plan.evaluation.model_copy(update={"external_sites": tuple(external) or None})}
@@ -65,6 +65,7 @@ def recorded_run(out, sites, parent=None, external=(), data=None):
     write_file(run.plan, plan.canonical())
     write_file(run.attempt, json.dumps({"data": {site: str(folder) for site, folder in sites.items()}}))
     ensure_key(run)
+    before_cohorts(run, plan)
     for site, folder in sites.items():
         _fix_cohort(run, site, folder, Selection.for_job(plan, is_external=site in external))
     return run

@@ -8,7 +8,7 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Finding, Problem, Result, read_configuration
-from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED, OVERLAP_UNKNOWN
+from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
 from fedward_cli.report.data import explain
 from fedward_cli.report.findings.absence import absence_findings, is_due_to_absence
 from fedward_cli.report.wording import sentence
@@ -65,7 +65,7 @@ def _of_problem(problem: Problem, result: Result) -> Finding:
     is_usual = problem.reason == LABELS_CONTRADICTED and result.decision_rule is not None
     return Finding(
         code=problem.reason,
-        severity="note" if is_usual or problem.reason == OVERLAP_UNKNOWN else "warning",
+        severity="note" if is_usual or problem.reason in (OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT) else "warning",
         sites=(problem.site,) if problem.site else (),
         message=sentence(problem.statement or problem.detail or explain(problem.reason, "")),
         remedy=sentence(problem.remedy) or _REMEDIES.get(problem.reason, ""),

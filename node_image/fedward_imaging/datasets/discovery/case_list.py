@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, Unused, Volume, notice_about
+from fedward_imaging.datasets.cases import Case, Folder, Notice, Suspicion, Unused, Volume, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.files import names_by_path
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, plain_channel, stem_of
@@ -28,7 +28,7 @@ class CaseList:
         tables: the tables that list the cases.
         telling_columns: the unused table columns whose values differ between rows that give masks of the same scan.
             They may name a label or an observer.
-        stray_masks: as in `Folder`.
+        stray_masks, suspicions: as in `Folder`.
     """
 
     cases: tuple[Case, ...]
@@ -39,6 +39,7 @@ class CaseList:
     tables: tuple[Path, ...] = ()
     telling_columns: tuple[str, ...] = ()
     stray_masks: tuple[str, ...] = ()
+    suspicions: tuple[Suspicion, ...] = ()
 
     def as_folder(self, layout: str, root: Path) -> Folder:
         """Return a `Folder`, the description of a dataset, with these cases and without label names or values."""
@@ -52,6 +53,7 @@ class CaseList:
             unused=self.unused,
             case_tables=self.tables,
             stray_masks=self.stray_masks,
+            suspicions=self.suspicions,
         )
         return folder.with_source("cases", self.source) if self.source else folder
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Notice, Unused, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Notice, Suspicion, Unused, notice_about
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, stray_mask_notices
 from fedward_imaging.datasets.files import count_kinds, image_files
@@ -82,10 +82,10 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
         *stray_mask_notices(strays),
         *_missed_mask_notices(missed),
         *_unknown_split_notices(others.values(), description),
-        *_unclear_patient_notices({paths[path]: fit for path, fit in scans.items()}, drawn, description),
     )
     unused = dict.fromkeys(others, Unused.NO_PATTERN)
     copies = _renamed_masks(others.values(), description)
+    found = replace(found, suspicions=_unclear_patients(scans, drawn, description))
     return replace(found, notices=notices, unused=unused, stray_masks=(*strays, *missed, *copies))
 
 
@@ -267,16 +267,20 @@ def _unknown_split_notices(others: Collection[str], description: Description) ->
     )
 
 
-def _unclear_patient_notices(
-    scans: Mapping[str, _Fit], drawn: Collection[_Key], description: Description
-) -> tuple[Notice, ...]:
-    def has_several_patients(fit: _Fit) -> bool:
+def _unclear_patients(
+    scans: Mapping[Path, _Fit], drawn: Collection[_Key], description: Description
+) -> tuple[Suspicion, ...]:
+    """Return the shortest reading of {patient} in each path, if some have several. It keeps most cases together."""
+    readings = {}
+    for path, fit in scans.items():
         keys = [key for key in fit.readings if key in drawn] or list(fit.readings)
-        return len({values.get(PATIENT) for key in keys for values in fit.readings[key]}) > 1
-
-    return notice_about(
-        [] if description.declares_patients else [text for text, fit in scans.items() if has_several_patients(fit)],
-        NoticeCode.SAME_PATIENT_SUSPECTED,
-        "{patient} fits these paths in several ways, so one patient may count as several",
+        readings[path] = sorted({values.get(PATIENT, "") for key in keys for values in fit.readings[key]}, key=len)
+    if description.declares_patients or all(len(each) == 1 for each in readings.values()):
+        return ()
+    suspicion = Suspicion(
+        {path: each[0] for path, each in readings.items()},
+        "another way in which {patient} fits their paths",
         'Write every separator of the name into "scanPath", as in {patient}_{group}_{case}, or give "patientPattern".',
+        joins_declared=True,
     )
+    return (suspicion,)

@@ -171,6 +171,7 @@ def _with_label_table(folder: Folder, description: Description, files: list[Path
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
     folder = with_table_patients(folder, {case.name: case.table_patient for case in read.cases})
+    folder = replace(folder, suspicions=read.suspicions)
     if read.patients_fault:
         folder = replace(folder, notices=read.notices, patients_fault=read.patients_fault)
     folder = settle(folder, description, declared + proposals if after < before else declared, files=files)

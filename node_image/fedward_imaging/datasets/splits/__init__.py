@@ -15,9 +15,10 @@
    - Among equal sources the strictest wins: test, then validation, then left out, then training.
    - A case that no source names is left out if one of them lists the training cases.
 
-   A doubted source changes no split. It gets a warning with the line of dataset.json that settles the doubt.
+   A doubted source changes no split. It gets a warning with the line of dataset.json that settles the doubt, or stops
+   a new job if it is a stray list, or is plainly named and cannot be placed. The names of files come last.
 4. `split` keeps a held-out patient's other cases from training, and draws the patients who still have no split.
-   `patients` first joins cases with equal images, and near-duplicates of undeclared patients are drawn together.
+   `patients` first joins cases with equal images. `suspects` and near-duplicates are drawn together, in `lots`.
 
 Add no further guess from names or wordings. A user declares what these rules miss.
 """

@@ -26,7 +26,7 @@ from fedward_imaging.datasets.cases import (
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.json_files import read_json
-from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_imaging.datasets.splits.lists.listings import LEFT_OUT
 from fedward_imaging.datasets.splits.lists.search import HELD_OUT, Doubt, Source, find_sources
 from fedward_imaging.datasets.splits.lists.wording import NOT_TEST
@@ -69,7 +69,7 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
         found = _find(folder, description, files)
         followed, has_open_folds = _choose_folds(_undoubted(found), description)
     except RefusedError as refused:
-        return replace(folder, split_fault=(refused.reason, refused.cause, refused.remedy))
+        return replace(folder, split_fault=RefusedError(refused.reason, refused.cause, refused.remedy))
     if not found and not has_open_folds:
         return folder
 
@@ -99,6 +99,8 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
 
     cases = tuple(replace(case, side=split) for case, split in zip(folder.cases, splits, strict=True))
     folder = replace(folder, cases=cases, notices=tuple(notices))
+    if unsettled := _unsettled(folder, found, splits, stated):
+        folder = replace(folder, split_fault=_fault(folder, description, found, unsettled))
     if not deciding:
         return folder
     return _with_sources(folder, description, [*deciding, layout])
@@ -108,7 +110,7 @@ def with_fault_as_notice(folder: Folder) -> Folder:
     """Turn the fault of a dataset's split into a warning, for a job whose split is already fixed."""
     if not folder.split_fault:
         return folder
-    _, cause, remedy = folder.split_fault
+    cause, remedy = folder.split_fault.cause, folder.split_fault.remedy
     notice = Notice(
         NoticeCode.SPLIT_NOT_APPLIED, 1, f"the job keeps its split, but {cause}", f"For a new job, {remedy}."
     )
@@ -503,6 +505,43 @@ def _doubts(folder: Folder, description: Description, found: Sequence[Source], s
             yield _doubt_notice(folder, description, found, suspects)
 
 
+def _unsettled(folder: Folder, found: Sequence[Source], splits: Splits, stated: Sequence[Source]) -> list[Source]:
+    """Return the doubtful sources that can be neither followed nor ignored without a declaration."""
+    trained = _trained(folder, splits)
+    has_whole_split = _any_is_complete(stated) or any(split in HELD_OUT for split in splits)
+    unsettled = []
+    for source in found:
+        if source.doubt is Doubt.STRAY:
+            is_grave = not has_whole_split
+        elif source.doubt is Doubt.NO_CASE:
+            # A test.txt with a few words is a note.
+            identifiers = [name for name in source.absent if re.search(r"\d", name)]
+            is_grave = source.is_plain and 2 * len(identifiers) > len(source.absent)
+        else:
+            # A split.yaml that mentions no case has the settings of a script.
+            is_grave = source.doubt is Doubt.UNREADABLE and source.is_plain and bool(source.unplaced)
+        if is_grave and _would_matter(source, folder, splits, trained):
+            unsettled.append(source)
+    return [source for source in unsettled if source.doubt is unsettled[0].doubt]
+
+
+def _fault(
+    folder: Folder, description: Description, found: Sequence[Source], unsettled: Sequence[Source]
+) -> RefusedError:
+    """Return the refusal for sources that share one doubt. Their names may be a person's, so they stay at the site."""
+    doubt = unsettled[0].doubt
+    cause = f"a file that looks like a split {doubt}"
+    ignoring = f"add {_choice(folder, description, found)} to {DESCRIPTION} to ignore it"
+    if doubt is Doubt.STRAY:
+        site_remedy = f"{ignoring}, or {_choice(folder, description, found, *unsettled)} to follow it"
+    else:
+        site_remedy = f"list its cases in a {SPLIT}, or {ignoring}"
+    explanation = f"{cause} ({listed(_names(description, unsettled), 3)})"
+    return ExplainedError(
+        Reason.MALFORMED, cause, explanation, f'choose the split with "{_KEY}" in {DESCRIPTION}', site_remedy
+    )
+
+
 def _would_matter(source: Source, folder: Folder, splits: Splits, trained: set[int]) -> bool:
     """Return whether following a doubtful source could change who trains, or who is scored."""
     if not source.splits:
@@ -537,7 +576,7 @@ def _doubt_notice(
     names = _names(description, suspects)
     place = "a table's column" if all(source.column for source in suspects) else "a file"
     message = f"{place} that looks like a split {first.doubt}, and is not followed"
-    if first.doubt in (Doubt.OTHER_PURPOSE, Doubt.NOT_PLAIN):
+    if first.doubt in (Doubt.OTHER_PURPOSE, Doubt.NOT_PLAIN, Doubt.STRAY):
         # These can be followed as they are.
         remedy = "Add the first line to dataset.json if it is the split, or the second if it is not:"
         if _is_one_of_several_columns(first, found):

@@ -1,7 +1,8 @@
-"""Read a split from folders such as train, val and test. The rule is the same for every task."""
+"""Read a split from folders or files that are named train, val and test. The rule is the same for every task."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from itertools import compress
 from pathlib import Path
@@ -13,6 +14,9 @@ from fedward_imaging.datasets.splits.patient_folders import is_class_of
 from fedward_imaging.datasets.splits.split_names import folder_split, is_container, split_within
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
+
+_MIN_NAMED = 5
+_MIN_SHARE = 0.1
 
 
 def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
@@ -29,19 +33,38 @@ def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
         splits = [split or _held_out_by(names) for split, names in zip(splits, folders, strict=True)]
     if len(_of_labelled(cases, splits) - {None}) < 2:
         splits = [folder_split(list(filter(is_container, names))) for names in folders]
-    found = _of_labelled(cases, splits)
-    is_divided = found & {VALIDATION, TEST} and found & {TRAINING, None}
-    return list(map(cohort_split, splits, folders)) if is_divided else [None] * len(cases)
+    return list(map(cohort_split, splits, folders)) if _is_divided(cases, splits) else [None] * len(cases)
+
+
+def splits_of_file_names(cases: Sequence[Case]) -> list[str | None]:
+    """Return each case's split according to its file's name, such as test_007.png; None where that names none.
+
+    All results are None unless most names give a split, and some of them training. Without that word, only plain names
+    count, and only if they are too many for one patient who happens to be called Test or Val.
+    """
+    stems = _stems(cases)
+    labelled = [case.is_labelled for case in cases]
+    splits = [split_within(stem) or _held_out_by([stem]) for stem in stems]
+    named = list(filter(None, compress(splits, labelled)))
+    if TRAINING not in named or 2 * len(named) <= sum(labelled):
+        splits = [_held_out_by([stem]) for stem in stems]
+        count = sum(map(bool, compress(splits, labelled)))
+        titles = {re.sub(r"[\W\d_]", "", stem) for stem, split in zip(stems, splits, strict=True) if not split}
+        if count < max(_MIN_NAMED, _MIN_SHARE * sum(labelled)) or len(titles) >= _MIN_NAMED:
+            return [None] * len(cases)
+    if not _is_divided(cases, splits):
+        return [None] * len(cases)
+    return [cohort_split(split, [stem]) for split, stem in zip(splits, stems, strict=True)]
 
 
 def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
     """Warn about cases that may be used for training although their folder or file name says validation or test."""
     folders = [_folders(root, case) for case in cases]
     splits = [folder_split(names) or _held_out_by(names) for names in folders]
-    stems = [stem_of(case.files[0].name) if case.files else "" for case in cases]
-    by_name = list(map(split_within, stems))
-    if not any(splits) and (TRAINING in by_name or _held_out_by(list(compress(stems, by_name)))):
-        splits = by_name
+    if not any(splits):
+        splits = splits_of_file_names(cases)
+    if not any(splits):
+        splits = [_held_out_by([stem]) for stem in _stems(cases)]
     suspects = [
         case.name
         for case, split in zip(cases, splits, strict=True)
@@ -54,6 +77,20 @@ def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice
         'To hold them out, list them under "test" or "validation" in dataset.json, or write {split} for that name '
         'in "scanPath" and "maskPath".',
     )
+
+
+def _is_divided(cases: Sequence[Case], splits: Sequence[str | None]) -> bool:
+    found = _of_labelled(cases, splits)
+    return bool(found & {VALIDATION, TEST} and found & {TRAINING, None})
+
+
+def _stems(cases: Sequence[Case]) -> list[str]:
+    return [_without_class(case, stem_of(case.files[0].name)) if case.files else "" for case in cases]
+
+
+def _without_class(case: Case, stem: str) -> str:
+    """Return a file's name without the words that are its class, which may be "valid"."""
+    return " ".join(word for word in re.split(r"[\W_]+", stem) if not is_class_of(case, word))
 
 
 def _held_out_by(names: Sequence[str]) -> str | None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.splits.declared import for_cross_validation
-from fedward_imaging.datasets.splits.patients import is_about_folders, joining_digest, patient_notices
+from fedward_imaging.datasets.splits.patients import joining_digest, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
 from fedward_imaging.datasets.splits.split import declared_splits, split_cases
 from fedward_imaging.datasets.voxels.findings import FINDINGS
@@ -20,16 +20,14 @@ from fedward_protocol.plan import Data
 def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[Notice]:
     """Return the warnings about a dataset whose cases have been checked. A code can occur more than once."""
     usable = [each for each in checked if each.is_usable]
-    notices = [each for each in folder.notices if not (data.patient_pattern and is_about_folders(each))]
+    notices = list(folder.notices)
     if data.fold:
         notices = for_cross_validation(notices, folder)
     notices += reading_notices(folder, checked)
     notices += _copy_notices(folder, checked, data)
     notices += set_aside_notices(folder)
     distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
-    is_settled = folder.has_distinct_patients and not any(case.patient for case in distinct)
-    if not is_settled and not any(map(is_about_folders, notices)):
-        notices += patient_notices(distinct, data.patient_pattern)
+    notices += patient_notices(folder, distinct, data)
     if usable:
         notices += _split_notices(folder, checked, data)
     return notices

@@ -3,34 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.patient_patterns import PatientPatternError, find_patient
-from fedward_imaging.datasets.refusals import setting
-from fedward_imaging.datasets.splits.patient_folders import is_class_of, joining_level
-from fedward_imaging.datasets.splits.visits import pattern_of_visits, suspected_visits
-from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
+from fedward_imaging.datasets.refusals import ExplainedError, setting
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
 
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
 _ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
 """Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
-_ACROSS_SPLITS = " and end up in different splits"
-_TOO_HIGH = "This data leakage would inflate the scores."
-_REMEDY = (
-    f'{_TOO_HIGH} Declare the patients in dataset.json, with "patientPattern" or "patients". '
-    "See docs/how-to/data.md#patients."
-)
-_SHARED_FOLDER = f"cases that share a folder may belong to the same patient{_ACROSS_SPLITS}"
 
 
 def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
@@ -55,7 +45,7 @@ def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
     BraTS, BIDS or Roboflow group.
     """
     names = [case.name for case in cases]
-    of_layout = _group(cases, [_match(_BRATS_OR_BIDS, name) for name in names], list(map(_original, names)))
+    of_layout = _group(cases, [_match(_BRATS_OR_BIDS, name) for name in names], list(map(original_name, names)))
     if not pattern:
         return of_layout
     return _join(_group(cases, [match_given(pattern, name) for name in names], of_layout), of_layout)
@@ -78,14 +68,14 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
     cases = folder.cases + folder.test_cases
     pattern = description.patient_pattern
     names = CaseNames(case.name for case in cases)
-    listed = {names.resolve(name): patient for name, patient in description.patients.items()}
+    mapped = {names.resolve(name): patient for name, patient in description.patients.items()}
     found = []
     for case in cases:
-        patient = listed.get(normal_name(case.name))
+        patient = mapped.get(normal_name(case.name))
         if pattern and not patient:
             patient = match_given(pattern, case.name, f'"patientPattern" in {DESCRIPTION}')
         found.append(patient)
-    if (pattern or listed) and not description.patient_level and not any(found[: len(folder.cases)]):
+    if (pattern or mapped) and not description.patient_level and not any(found[: len(folder.cases)]):
         raise invalid('has "patients" or a "patientPattern" that fit no case', "use the names of cases, without folder")
     return found
 
@@ -166,85 +156,47 @@ def with_joined_patients(folder: Folder, names: Sequence[str | None], source: st
     return folder.with_source("patients", f"{followed}, joined with those of {source}" if followed else source)
 
 
-def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
-    """Warn about cases without a declared patient or, if none is declared, about names that look like visits."""
-    if pattern or any(case.patient for case in cases):
-        missed = [case.name for case in cases if not _is_named(case, pattern)]
-        message = "some cases are not covered by the patient pattern or mapping, so each counts as a separate patient"
-        return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
-    names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))
-    message = f"cases may be from the same patient{_ACROSS_SPLITS}"
-    originals = {name: _match(_ROBOFLOW, name) or name for name in names}
-    suspects = set(suspected_visits(sorted(set(originals.values()))))
-    names = [name for name in names if originals[name] in suspects]
-    if fitting := pattern_of_visits([case.name for case in cases], names):
-        expression, meaning = fitting
-        remedy = f"{_REMEDY} If the patient is {meaning}, add:"
-        line = setting("patientPattern", expression)
-        return notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy, line)
-    return notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
+def check_patients_are_known(folder: Folder, data: Data, cases: Sequence[Case]) -> None:
+    """Refuse to draw the split of `cases` while a declaration of their patients is damaged, or misses some of them.
 
-
-def without_splits(notice: Notice) -> Notice:
-    """Reword a warning about patients for a dataset whose cases are all tested. Other warnings stay as they are."""
-    remedy = notice.remedy.replace(_TOO_HIGH, "Confidence intervals would then be too narrow.")
-    return replace(notice, message=notice.message.removesuffix(_ACROSS_SPLITS), remedy=remedy)
-
-
-def _counting_classes(cases: Sequence[Case]) -> set[str]:
-    """Return the names that are just a class and a number, such as benign_7, and so suggest no patient.
-
-    A name such as gg (7) counts too if all cases in its class folder have that prefix.
+    Raises:
+        RefusedError: MALFORMED. The error names a case only at the site.
     """
-    stems = {case.name: match[1] for case in cases if (match := re.fullmatch(r"(\D+?)[\W_]+\d+\)?", case.name))}
-    names = set()
-    by_folder = defaultdict(list)
-    for case in cases:
-        if case.name in stems and is_class_of(case, stems[case.name]):
-            names.add(case.name)
-        elif case.files and is_class_of(case, case.files[0].parent.name):
-            by_folder[case.files[0].parent].append(case.name)
-    for members in by_folder.values():
-        if members[0] in stems and len(set(map(stems.get, members))) == 1:
-            names.update(members)
-    return names
+    missed = [case.name for case in cases if not has_declared_patient(case, folder, data)]
+    if not missed:
+        return
+    distinct = f"or add {setting('oneCasePerPatient', True)} to {DESCRIPTION} if each is another person's"
+    for notice in folder.notices:
+        if notice.code == NoticeCode.PATIENT_UNKNOWN and notice.is_about_unread_file:
+            remedy = f"repair that table, {distinct}"
+            explanation = f"{notice.message}. {notice.remedy} {notice.setting}".rstrip(". ")
+            raise ExplainedError(Reason.MALFORMED, notice.message, explanation, remedy, distinct)
+    description = read_description(folder.description) if folder.description else None
+    if description and (description.patients or description.patient_pattern):
+        source = f'"{"patientPattern" if description.patient_pattern else "patients"}" in {DESCRIPTION}'
+    elif data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in folder.cases):
+        source = "data.patientPattern"
+    else:
+        return
+    cause = f"{source} misses some cases, so a patient could be in two splits"
+    remedy = f"extend it to these cases, {distinct}"
+    raise ExplainedError(Reason.MALFORMED, cause, f"{cause} ({listed(missed, 3)})", remedy)
 
 
-def is_about_folders(notice: Notice) -> bool:
-    """Return whether a warning says that cases share a patient-like folder but count as different patients."""
-    return notice.message == _SHARED_FOLDER
-
-
-def shared_folder_notices(base: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Return a warning if cases that count as different patients share a folder that looks like one patient's.
-
-    The warning suggests a "patientFolder" for dataset.json, which is the depth of those folders below `base`.
-    """
-    level = joining_level(base, cases, group_cases(cases, None))
+def patient_notices(folder: Folder, cases: Sequence[Case], data: Data) -> tuple[Notice, ...]:
+    """Warn about the `cases` without a patient, where others have one or the job has a pattern."""
+    if not (data.patient_pattern or any(case.patient for case in cases)):
+        return ()
     return notice_about(
-        [case.name for case in cases] if level else [],
-        NoticeCode.SAME_PATIENT_SUSPECTED,
-        _SHARED_FOLDER,
-        "If these folders are patients, add to dataset.json:",
-        setting("patientFolder", level),
+        [case.name for case in cases if not has_declared_patient(case, folder, data)],
+        NoticeCode.PATIENT_UNKNOWN,
+        "some cases have no declared patient, so each counts as a separate one",
+        'Declare their patients, or set "oneCasePerPatient" in dataset.json. See docs/how-to/data.md#patients.',
     )
 
 
-def _spelling_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
-    """Warn about patients such as 007 and 7, or P-1 and P1, which a spreadsheet or a typist may have made of one."""
-    patients = group_cases(cases, pattern)
-    spellings = defaultdict(set)
-    for patient in patients:
-        spellings[loose(patient)].add(patient)
-        spellings[unseparated(patient)].add(patient)
-    alike = {patient for group in spellings.values() if len(group) > 1 for patient in group}
-    suspects = [case.name for case, patient in zip(cases, patients, strict=True) if patient in alike]
-    message = "patient IDs differ only in leading zeros, separators or accents, and count as different people"
-    remedy = 'If they are the same person, use the same ID for their cases under "patients" in dataset.json.'
-    return notice_about(suspects, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)
-
-
-def _original(name: str) -> str:
+def original_name(name: str) -> str:
+    """Return a case's name without what Roboflow appends to an augmented copy."""
     return _match(_ROBOFLOW, name) or normal_name(name)
 
 

@@ -1,16 +1,31 @@
-"""The cases that a person has set aside in dataset.json, for example because their labels are wrong."""
+"""The cases that a person has set aside in dataset.json, for example because their labels are wrong.
+
+Messages give the entries' positions and not their names, because a name may be that of an opted-out patient.
+"""
 
 from __future__ import annotations
 
+import difflib
+import re
+from collections import defaultdict
+from dataclasses import replace
+
 from fedward_imaging.datasets.cases import Folder, Notice
 from fedward_imaging.datasets.description import read_description
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.splits.lists.matching import CaseFinder
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.text import listed
+
+_MIN_LETTERS = 3
+_SIMILAR = 0.75
 
 
 def set_aside(folder: Folder) -> frozenset[str]:
-    """Return the names under "setAside" in dataset.json that are cases of the folder."""
-    names = frozenset(_listed(folder))
-    return frozenset(case.name for case in folder.cases if case.name in names or case.checked_name in names)
+    """Return the names of the cases that "setAside" in dataset.json means. An entry is matched as in any other list."""
+    return frozenset().union(*(names for _, names in _entries(folder)))
 
 
 def has_set_aside(folder: Folder) -> bool:
@@ -18,18 +33,63 @@ def has_set_aside(folder: Folder) -> bool:
     return bool(_listed(folder))
 
 
-def set_aside_notices(folder: Folder) -> list[Notice]:
-    """Return a warning if entries of "setAside" in dataset.json, the list of cases to leave out, match no case.
+def with_misspelt_entries(folder: Folder) -> Folder:
+    """Record it as the fault of the split if an entry of "setAside" nearly names a case, which would then be used."""
+    unknown = _unknown_entries(folder)
+    if not unknown or folder.split_fault:
+        return folder
+    words = defaultdict(set)
+    for case in folder.cases:
+        words[_numbers(case.name)].add(_letters(case.name))
+    in_use = set().union(*words.values())
+    misspelt = []
+    for position, entry in unknown.items():
+        name = stem_of(re.split(r"[/\\]", entry)[-1])
+        letters = _letters(name)
+        # A deleted case is spelt like those that remain.
+        is_odd = letters not in in_use and len(letters) >= _MIN_LETTERS
+        if is_odd and difflib.get_close_matches(letters, words[_numbers(name)], n=1, cutoff=_SIMILAR):
+            misspelt.append(str(position))
+    if not misspelt:
+        return folder
+    cause = f'entries of "setAside" in dataset.json only nearly name a case: number {listed(misspelt)}'
+    remedy = "spell them as the case or its file, or remove the entry of a deleted case"
+    return replace(folder, split_fault=RefusedError(Reason.MALFORMED, cause, remedy))
 
-    The warning gives the entries' positions and not their names, because a name may be that of an opted-out patient.
-    """
-    found = {name for case in folder.cases for name in (case.name, case.checked_name)}
-    positions = [str(position) for position, name in enumerate(_listed(folder), start=1) if name not in found]
+
+def set_aside_notices(folder: Folder) -> list[Notice]:
+    """Return a warning if entries of "setAside" in dataset.json, the list of cases to leave out, match no case."""
+    positions = list(map(str, _unknown_entries(folder)))
     if not positions:
         return []
     message = f'entries of "setAside" in dataset.json name no case, and have no effect: number {", ".join(positions)}'
-    remedy = "Remove the entry of a deleted case. Spell any other as the column case of cases.csv does."
+    remedy = "Remove the entry of a deleted case. For any other, give the name of the case, its file or its patient."
     return [Notice(NoticeCode.SET_ASIDE_UNKNOWN, len(positions), message, remedy)]
+
+
+def _entries(folder: Folder) -> list[tuple[str, set[str]]]:
+    """Return each entry with the names of its cases."""
+    entries = _listed(folder)
+    if not entries or folder.root is None:
+        return []
+    by_name = defaultdict(set)
+    for case in folder.cases:
+        by_name[case.name].add(case.name)
+        by_name[case.checked_name or case.name].add(case.name)
+    finder = CaseFinder(folder.root, folder.cases, ())
+    return [(entry, by_name.get(entry) or {folder.cases[at].name for at in finder.find(entry)}) for entry in entries]
+
+
+def _unknown_entries(folder: Folder) -> dict[int, str]:
+    return {position: entry for position, (entry, names) in enumerate(_entries(folder), start=1) if not names}
+
+
+def _numbers(name: str) -> tuple[str, ...]:
+    return tuple(number.lstrip("0") for number in re.findall(r"\d+", name))
+
+
+def _letters(name: str) -> str:
+    return re.sub(r"[\W\d_]", "", caseless(name))
 
 
 def _listed(folder: Folder) -> tuple[str, ...]:

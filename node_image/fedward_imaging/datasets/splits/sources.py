@@ -10,17 +10,20 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, VALIDATION, Case, Folder, Suspicion
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits import patient_folders
 from fedward_imaging.datasets.splits.declared import with_declared_split
-from fedward_imaging.datasets.splits.folder_splits import splits_of_folders, unfollowed_folder_notices
+from fedward_imaging.datasets.splits.folder_splits import (
+    splits_of_file_names,
+    splits_of_folders,
+    unfollowed_folder_notices,
+)
 from fedward_imaging.datasets.splits.patients import (
     declared_patients,
     group_cases,
-    shared_folder_notices,
     with_distinct_patients,
 )
 from fedward_imaging.datasets.splits.proposals import (
@@ -69,8 +72,6 @@ def settle(
 ) -> Folder:
     """Give each case its final patient and split, from `proposals`, from its folders and from the lists of splits.
 
-    Warn about folders that look like patients or splits but are not used as such.
-
     Args:
         folder: the dataset's cases with their labels.
         description: the dataset's dataset.json. If it lists the cases, the names of folders are ignored.
@@ -86,33 +87,48 @@ def settle(
     is_described = _is_described(folder, description)
     has_patients = any(each.topic is Topic.PATIENTS and each.rank > Rank.FOLDER for each in proposals)
     guessed: list[Proposal] = []
-    doubts: tuple[Notice, ...] = ()
-    notices = folder.notices
     if not is_described and description.patient_level is None:
-        patients, doubts = _folder_patients(resolve(folder, proposals), description, grouping, is_given=has_patients)
-        guessed += patients
-        if patients and not doubts:
-            notices = _without(notices, NoticeCode.SAME_PATIENT_SUSPECTED)
+        guessed += _folder_patients(resolve(folder, proposals), description, grouping, is_given=has_patients)
     if not is_described:
         splits = zip(folder.cases, splits_of_folders(root, folder.cases), strict=True)
         guessed += propose(Topic.SPLIT, Rank.FOLDER, "the folders", [(case, split) for case, split in splits if split])
     folder = join_patients(resolve(folder, [*proposals, *guessed]), proposals)
     if description.has_distinct_patients:
         folder = with_distinct_patients(folder, DESCRIPTION)
-    is_warned = any(each.code == NoticeCode.SAME_PATIENT_SUSPECTED for each in notices)
-    if not (has_patients or is_warned or description.declares_patients):
-        labelled = [case for case in folder.cases if not folder.is_unclassified(case)]
-        doubts = shared_folder_notices(description.folder, labelled) or doubts
+    if has_patients:
+        folder = replace(folder, suspicions=tuple(each for each in folder.suspicions if each.joins_declared))
+    elif not description.declares_patients:
+        folder = replace(folder, suspicions=folder.suspicions + _shared_folders(folder, description.folder))
     files = files or walk(root)[0]
     unread = unread_description_notices(root, files, description)
     unread += nested_description_notices(root, folder, files, description)
-    folder = replace(folder, notices=notices + doubts + unread)
+    folder = replace(folder, notices=folder.notices + unread)
     folder = with_declared_split(folder, description, files, proposed_splits(folder.cases, [*proposals, *guessed]))
-    if description.split_from or any(
-        each.code == NoticeCode.SPLIT_NOT_APPLIED and each.cases for each in folder.notices
-    ):
+    if description.split_from:
+        return folder
+    folder = _with_split_of_names(folder, description)
+    if any(each.code == NoticeCode.SPLIT_NOT_APPLIED and each.cases for each in folder.notices):
         return folder
     return replace(folder, notices=folder.notices + unfollowed_folder_notices(root, folder.cases))
+
+
+def _with_split_of_names(folder: Folder, description: Description) -> Folder:
+    """Follow the names of the files, or of the folders that dataset.json's patterns skip, if nothing else splits."""
+    assert folder.root is not None
+    if folder.split_files or any(case.side is not None for case in folder.cases if case.is_labelled):
+        return folder
+    source = "the folders"
+    splits = splits_of_folders(folder.root, folder.cases) if description.lists_cases else []
+    if not any(splits):
+        source = "the file names"
+        splits = splits_of_file_names(folder.cases)
+    if not any(splits):
+        return folder
+    if VALIDATION not in splits:
+        # A job draws its validation patients from the training cases.
+        splits = [None if split == TRAINING else split for split in splits]
+    cases = tuple(replace(case, side=split or case.side) for case, split in zip(folder.cases, splits, strict=True))
+    return replace(folder, cases=cases).with_source("split", source)
 
 
 def _is_described(folder: Folder, description: Description) -> bool:
@@ -129,8 +145,8 @@ def _is_described(folder: Folder, description: Description) -> bool:
 
 def _folder_patients(
     folder: Folder, description: Description, grouping: Sequence[str | None], *, is_given: bool
-) -> tuple[list[Proposal], tuple[Notice, ...]]:
-    """Return a patient for each case whose folder seems to be a patient's, and a warning if that is uncertain.
+) -> list[Proposal]:
+    """Return a patient for each case whose folder seems to be a patient's.
 
     `is_given` says that another source, such as a table, already names patients. Folders are then used only if they
     surely are patients. They serve as further names of the patients, and cover the cases that the other source omits.
@@ -141,7 +157,7 @@ def _folder_patients(
     names = grouping if any(grouping) else _named_patients(folder)
     members = [(case, name) for case, name in zip(folder.cases, names, strict=False) if name]
     if not members:
-        return [], ()
+        return []
     first, name = members[0]
     folders = folders_of(description.folder, first.files[0])
     level = folders.index(name) + 1 if name in folders else 1
@@ -150,9 +166,9 @@ def _folder_patients(
     are_collections = patient_folders.are_collections(distinct)
     may_be_portions = patient_folders.may_be_portions(folder.root, members)
     if not (are_collections or may_be_portions) and patient_folders.are_surely_patients(members):
-        return proposals, ()
+        return proposals
     if is_given:
-        return [], ()
+        return []
     choices = [
         f"{setting('patientFolder', 0)} if no folder is a patient",
         f"{setting('patientFolder', level)} if {name} is one",
@@ -164,13 +180,19 @@ def _folder_patients(
         if len(folders) > level and not is_container(folders[level]):
             choices.append(f"{setting('patientFolder', level + 1)} if {folders[level]} is one")
         raise competing("numbered folders with many scans may hold one patient each, or many", choices)
-    return proposals, notice_about(
-        [case.name for case, _ in members],
-        NoticeCode.PATIENT_UNKNOWN,
-        "each folder is treated as one patient, although the folder names do not confirm this",
-        'If the folders are not patients, set "patientFolder" to 0 in dataset.json. If they are, add:',
-        setting("patientFolder", level),
-    )
+    return proposals
+
+
+def _shared_folders(folder: Folder, base: Path) -> tuple[Suspicion, ...]:
+    """Return the folders below `base` that look like patients, although their cases count as different ones."""
+    cases = [case for case in folder.cases if case.images and not folder.is_unclassified(case)]
+    level = patient_folders.joining_level(base, cases, group_cases(cases, None))
+    if not level:
+        return ()
+    named = zip(cases, patient_folders.folders_at(base, cases, level), strict=True)
+    patients = {case.image_files[0]: name for case, name in named if name}
+    remedy = "If these folders are patients, add to dataset.json:"
+    return (Suspicion(patients, "their folders", remedy, setting("patientFolder", level)),)
 
 
 def _named_patients(folder: Folder) -> Sequence[str | None]:
@@ -189,7 +211,3 @@ def _named_patients(folder: Folder) -> Sequence[str | None]:
 def _patients(rank: Rank, source: str, cases: Sequence[Case], names: Sequence[str | None]) -> list[Proposal]:
     named = [(case, name) for case, name in zip(cases, names, strict=True) if name]
     return propose(Topic.PATIENTS, rank, source, named)
-
-
-def _without(notices: Sequence[Notice], code: NoticeCode) -> tuple[Notice, ...]:
-    return tuple(each for each in notices if each.code != code)

@@ -1,10 +1,12 @@
-"""Guess from their names which cases are visits of one patient. The guess only gives a warning."""
+"""Guess from their names which cases are visits of one patient. The guess only keeps them in one split."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+
+from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_collections, are_named_patients
 
 _LAST_PART = re.compile(r"(?<=.)[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
 """What follows the last separator, or one letter after a number."""
@@ -16,7 +18,16 @@ _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
 _TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")
 """A barcode of The Cancer Genome Atlas begins with the centre and the patient."""
 _MAX_VISITS = 20
-"""The most visits of one patient. A larger group of similar names is more likely a centre or a diagnosis."""
+"""The most visits that a patient has on average, where only few are named. Larger groups are more likely centres."""
+_FEW = 5
+"""Fewer words than this, each before more names than this, are as likely centres as patients."""
+_CATEGORY = re.compile(
+    r"(?<![a-z])(?:(?:site|cent(?:er|re)|hospital|clinic|scanner|vendor|cohort|batch|fold|class|grade)"
+    r"[\W_]?(?:[a-z]+|\d{1,2}(?!\d))?"
+    r"|(?:benign|malignant|normal|abnormal|healthy|control|tumou?r|cancer|lesion|positive|negative|pos|neg"
+    r"|siemens|philips|ge|canon|toshiba|hologic|ct|mri?|pet|us|img|image|scan|case|train|training)(?![a-z]))"
+)
+"""Matches the words of a name that stand for a centre, a scanner or a diagnosis."""
 _PATTERNS = {
     "^([^0-9]*[0-9]+)": "a case's name up to the end of its first number",
     "^([^0-9]*[0-9]+[^0-9]+[0-9]+)": "a case's name up to the end of its second number",
@@ -24,18 +35,34 @@ _PATTERNS = {
 }
 
 
-def suspected_visits(names: Sequence[str]) -> list[str]:
-    """Return the sorted names of the cases that seem to share a patient with another case."""
+def suspected_visits(names: Sequence[str]) -> tuple[list[set[str]], list[set[str]]]:
+    """Return the groups of names that are likely one patient's, and those that may as well be a centre's."""
     barcodes = {name: match[0] for name in names if (match := _TCGA_PATIENT.search(name))}
-    sizes = Counter(barcodes.values())
-    repeated = [name for name, patient in barcodes.items() if sizes[patient] > 1]
+    likely = [group for group in _by_stem(barcodes).values() if len(group) > 1]
+    doubtful: list[set[str]] = []
     names = [name for name in names if name not in barcodes]
     originals = {_code_as_number(name, letters): name for name, letters in _code_letters(names).items()}
     numbered = list(originals)
-    suspects = set(_share_all_but_last_part(numbered))
+    readings = _without_last_part(numbered)
     if not _are_first_visits(names):
-        suspects.update(_share_first_number(numbered))
-    return sorted([*repeated, *(originals[name] for name in suspects)])
+        readings.append(_up_to_first_number(numbered))
+    for stems in readings:
+        groups = {stem: group for stem, group in _by_stem(stems).items() if not is_category(stem)}
+        are_patients = _are_patients(groups)
+        for stem, group in groups.items():
+            is_most_of_site = 2 * len(group) > len(names) and len(group) > _FEW
+            if len(group) < 2 or (is_most_of_site and not are_named_patients([stem])):
+                continue
+            if are_patients:
+                likely.append({originals[name] for name in group})
+            elif len(group) <= _MAX_VISITS or _has_number(stem):
+                doubtful.append({originals[name] for name in group})
+    return _without_repeats(likely), _without_repeats(doubtful)
+
+
+def is_category(name: str) -> bool:
+    """Return whether a prefix or a folder only names a centre, a scanner or a diagnosis, as siteA_benign does."""
+    return not re.search(r"[^\W_]", _CATEGORY.sub("", name.lower()))
 
 
 def pattern_of_visits(names: Sequence[str], suspects: Sequence[str]) -> tuple[str, str] | None:
@@ -57,6 +84,35 @@ def pattern_of_visits(names: Sequence[str], suspects: Sequence[str]) -> tuple[st
         if grouped > set(suspects) and max(sizes.values()) <= _MAX_VISITS:
             wider = wider or (pattern, meaning)
     return wider
+
+
+def _by_stem(stems: Mapping[str, str]) -> dict[str, set[str]]:
+    groups = defaultdict(set)
+    for name, stem in stems.items():
+        groups[stem].add(name)
+    return groups
+
+
+def _without_repeats(groups: Sequence[set[str]]) -> list[set[str]]:
+    return list(map(set, dict.fromkeys(map(frozenset, groups))))
+
+
+def _has_number(text: str) -> bool:
+    return any(map(str.isdecimal, text))
+
+
+def _are_patients(groups: Mapping[str, set[str]]) -> bool:
+    """Return whether the names' beginnings are more likely patients than centres, by their number and size."""
+    if len(groups) >= MANY_PATIENTS or are_named_patients(groups):
+        return True
+    sizes = [len(group) for group in groups.values()]
+    if max(sizes) <= _FEW:
+        return True
+    are_enough = len(groups) >= _FEW
+    are_small = sum(sizes) <= _MAX_VISITS * len(groups)
+    if all(map(_has_number, groups)):
+        return (are_enough or are_small) and not are_collections(groups)
+    return are_enough and are_small
 
 
 def _are_first_visits(names: Sequence[str]) -> bool:
@@ -97,40 +153,38 @@ def _code_as_number(name: str, letters: re.Match[str] | None) -> str:
     return name[: letters.start()] + "".join(f"{ord(letter):03}" for letter in letters[0]) + name[letters.end() :]
 
 
-def _share_all_but_last_part(names: list[str]) -> list[str]:
-    """Return the case names that differ only in their last part, and so may be visits of one patient.
+def _without_last_part(names: list[str]) -> list[dict[str, str]]:
+    """Return the names without their last part, as for smith_1, P01a or P02 (copy).
 
-    Examples are smith_1 and smith_2, P01a and P01b, or P02 and P02 (copy).
+    Words and numbers are returned apart, because a dataset may have centres among the first and patients among the
+    second.
     """
     stems = {name: _LAST_PART.sub("", name) for name in names}
-    last_parts = {name: name[len(stem) :].lstrip("-_. (") for name, stem in stems.items()}
-    sizes = Counter(stems.values())
-    repeats = Counter(last_parts.values())
-    suspects = []
-    for name, stem in stems.items():
-        extends_another_name = stem != name and stem in stems
-        is_in_small_group = len(sizes) > 1 and 1 < sizes[stem] <= _MAX_VISITS
-        # In TCGA_CS_4941, the stem is a centre, and the last part is the patient.
-        is_serial_number = _SERIAL_NUMBER.fullmatch(last_parts[name]) and repeats[last_parts[name]] == 1
-        ends_with_patient = is_serial_number and not re.search(r"\d", stem)
-        if extends_another_name:
-            suspects += [stem, name]
-        elif is_in_small_group and not ends_with_patient:
-            suspects.append(name)
-    return suspects
+    extended = set(stems.values()).intersection(names)
+    stems |= {name: name for name in extended}
+    of_numbers = {name: stem for name, stem in stems.items() if _has_number(stem) or stem in extended}
+    of_words = {name: stem for name, stem in stems.items() if name not in of_numbers}
+    last_parts = Counter(name[len(stem) :].lstrip("-_. (") for name, stem in of_words.items())
+    serial_numbers = sum(count == 1 for part, count in last_parts.items() if _SERIAL_NUMBER.fullmatch(part))
+    if serial_numbers >= 0.8 * len(of_words) and len(set(of_words.values())) < MANY_PATIENTS:
+        # In CS_4941, the word is a centre, and the last part is the patient.
+        of_words = {}
+    if len(set(stems.values())) < 2 and not extended:
+        return []
+    return [of_numbers, of_words]
 
 
-def _share_first_number(names: list[str]) -> list[str]:
-    """Find names that agree up to the first number that varies, such as P01V1 and P01_2020_05_17."""
+def _up_to_first_number(names: list[str]) -> dict[str, str]:
+    """Return the names up to the first number that varies, such as P01 for P01V1 and P01_2020_05_17."""
     parts = {name: tuple(re.findall(r"\D*\d+", name)) for name in names}  # each ends with a number
     for count in range(1, max(map(len, parts.values()), default=0) + 1):
-        sizes = Counter(each[:count] for each in parts.values() if each)
-        if len(sizes) > 1:
+        stems = {each[:count] for each in parts.values() if each}
+        if len(stems) > 1:
             # Random identifiers share a first number by chance, and differ in what precedes it.
-            prefixes = {stem[-1].rstrip("0123456789") for stem in sizes}
-            is_numbering = 2 * len(prefixes) <= len(sizes) and not all(map(_is_random, names))
-            return [name for name in names if is_numbering and sizes[parts[name][:count]] > 1]
-    return []
+            prefixes = {stem[-1].rstrip("0123456789") for stem in stems}
+            is_numbering = 2 * len(prefixes) <= len(stems) and not all(map(_is_random, names))
+            return {name: "".join(each[:count]) for name, each in parts.items() if each and is_numbering}
+    return {}
 
 
 def _is_random(name: str) -> bool:

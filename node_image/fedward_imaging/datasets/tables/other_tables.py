@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import Folder, Notice, Suspicion
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
@@ -19,6 +19,7 @@ from fedward_imaging.datasets.tables.table import Table, TableError, is_named_la
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
 from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
 from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
@@ -62,8 +63,8 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
         names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
         # Without labels, the table of labels may cover only a few of the scans.
         is_about_scans = names_most or (folder.ignores_labels and candidates.are_chosen)
-        is_useful = reading.proposals or reading.notices or description.columns or "split" in reading.columns
-        if is_about_scans and is_useful:
+        is_useful = reading.proposals or reading.notices or reading.suspicions or description.columns
+        if is_about_scans and (is_useful or "split" in reading.columns):
             gives_patients = any(each.topic is Topic.PATIENTS for each in reading.proposals)
             recorded = reading.record_in(folder if gives_patients else warned)
             return with_table_patients(replace(recorded, cases=tuple(reading.cases)), patients), list(reading.proposals)
@@ -105,7 +106,7 @@ def read_beside_classes(
 ) -> tuple[Folder, list[Proposal]]:
     """Read the patients of a classification dataset from tables other than its table of classes.
 
-    Only labels.csv and the columns that dataset.json names are used. Others that look like patients get a warning.
+    Only labels.csv and the columns that dataset.json names are used. Others that look like patients are suspicions.
     Then each table that names the scans or has the column of a `wanted` target gets the reason why it gives no classes.
 
     Raises:
@@ -128,7 +129,7 @@ def read_beside_classes(
                 folder = with_table_patients(folder, patients)
                 folder = replace(folder, patient_tables=(*folder.patient_tables, table.path))
             else:
-                folder = _warn(folder, reading)
+                folder = _with_suspicions(folder, reading)
         except RefusedError as refused:
             if is_declared:
                 raise
@@ -138,7 +139,7 @@ def read_beside_classes(
     check_declared_columns(folder, description)
     notices = list(dict.fromkeys(folder.notices))
     if any(each.topic is Topic.PATIENTS for each in proposals):
-        notices = [each for each in notices if each.code != NoticeCode.SAME_PATIENT_SUSPECTED]
+        notices = [each for each in notices if each.code != NoticeCode.PATIENT_UNKNOWN]
     return with_reasons(replace(folder, notices=tuple(notices)), candidates, wanted, description), proposals
 
 
@@ -161,9 +162,7 @@ def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedErro
     if not any(has_role(name, PATIENT) for name in names) or any(case.patient for case in folder.cases):
         return folder
     message = f"a table with the patients of the cases is not used, because {refused.cause}"
-    notice = Notice(
-        NoticeCode.SAME_PATIENT_SUSPECTED, 1, message, f"To use it, {refused.remedy}.", is_about_unread_file=True
-    )
+    notice = Notice(NoticeCode.PATIENT_UNKNOWN, 1, message, f"To use it, {refused.remedy}.", is_about_unread_file=True)
     if isinstance(refused, TableError) and not is_named_labels(refused.path):
         # The message may leave the site, so it lacks the file's name.
         notice = replace(notice, remedy=f"To use it, {refused.remedy}:", setting=refused.path.name)
@@ -194,23 +193,18 @@ def _lacking(folder: Folder, description: Description) -> dict[str, str]:
     }
 
 
-def _warn(folder: Folder, reading: Reading) -> Folder:
-    """Return the dataset with warnings that the patient column of the table in `reading` is not used.
-
-    A warning is skipped if the cases already have patients, or if the dataset already has that warning.
-    """
+def _with_suspicions(folder: Folder, reading: Reading) -> Folder:
+    """Return the dataset with the patients that an unused table seems to give, unless the cases already have some."""
     rows = [row for row, case in zip(reading.cases, folder.cases, strict=True) if row.lines and case.classes]
-    found = {each.code: each for each in reading.notices} if rows else {}
-    patients = [row.patient for row in rows if row.patient]
-    if "patients" in reading.columns and len(set(patients)) < len(patients):
-        message = "a patient may end up in two splits, because a table that names the patients is not used"
-        line = setting("patientColumn", reading.columns["patients"][0])
-        found[NoticeCode.SAME_PATIENT_SUSPECTED] = _about(rows, NoticeCode.SAME_PATIENT_SUSPECTED, message, line)
-    settled = {each.code for each in folder.notices}
+    if not rows:
+        return folder
+    known = {each.code for each in folder.notices}
+    folder = replace(folder, notices=(*folder.notices, *(each for each in reading.notices if each.code not in known)))
     if any(case.patient for case in folder.cases):
-        settled.add(NoticeCode.SAME_PATIENT_SUSPECTED)
-    return replace(folder, notices=(*folder.notices, *(each for code, each in found.items() if code not in settled)))
-
-
-def _about(cases: Sequence[Case], code: NoticeCode, message: str, line: str) -> Notice:
-    return notice_about([case.name for case in cases], code, message, "To use it, add to dataset.json:", line)[0]
+        return folder
+    suspicions = reading.suspicions
+    if "patients" in reading.columns:
+        patients = {row.image_files[0]: caseless(row.patient) for row in rows if row.patient and row.images}
+        line = setting("patientColumn", reading.columns["patients"][0])
+        suspicions = (Suspicion(patients, "a table that is not used", "To use it, add to dataset.json:", line),)
+    return replace(folder, suspicions=folder.suspicions + suspicions)

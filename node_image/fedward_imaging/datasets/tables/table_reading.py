@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, zip_longest
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice
+from fedward_imaging.datasets.cases import Case, Folder, Notice, Suspicion
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.lists.wording import cohort_split
@@ -28,8 +28,8 @@ from fedward_imaging.datasets.tables.table import Table, is_named_labels
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split
 from fedward_imaging.datasets.tables.unused_columns import (
     selection_notices,
+    suspected_column,
     unclear_cell_notices,
-    unused_column_notices,
 )
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
@@ -49,6 +49,7 @@ class Reading:
         columns: the names of the tables' columns by their use, for `data check` to show.
         proposals: the assignments of cases to patients and to splits that the tables give.
         selects: whether a column selects among a patient's scans.
+        suspicions: the unused column that seems to give the patients, if any.
     """
 
     cases: list[Case]
@@ -60,6 +61,7 @@ class Reading:
     columns: Mapping[str, tuple[str, ...]]
     proposals: Sequence[Proposal] = ()
     selects: bool = False
+    suspicions: tuple[Suspicion, ...] = ()
 
     def record_in(self, folder: Folder) -> Folder:
         """Return the dataset `folder` with these tables, their warnings and the use of their columns recorded."""
@@ -69,6 +71,7 @@ class Reading:
             tables=self.tables,
             findings=self.findings,
             notices=folder.notices + self.notices,
+            suspicions=folder.suspicions + self.suspicions,
             sources={**folder.sources, **self.sources},
             columns=self.columns,
         )
@@ -168,10 +171,10 @@ def read_rows(
     proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
     proposals += propose(Topic.SPLIT, rank, names, splits if wanted else [])
     reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals, bool(selecting))
-    notices = _notices(reading, layouts[0], index, description)
+    notices = unclear_cell_notices(reading.tables, wanted, cases, description)
     for table, selection in pairs_of_tables:
         notices += selection_notices(table, selection, cases)
-    return replace(reading, notices=notices)
+    return replace(reading, notices=notices, suspicions=_suspicions(reading, layouts[0], index))
 
 
 def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
@@ -235,16 +238,22 @@ def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Descrip
             raise invalid(f'does not list "{target}" under "targets"', "choose one of those, or add it")
 
 
-def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Description) -> tuple[Notice, ...]:
-    """Return the warnings about unclear cells, and about the unused columns of the first table of `reading`."""
-    table = reading.tables[0]
+def _cases_of(table: Table, cases: Sequence[Case]) -> list[Case]:
+    return [case for case in cases if case.table == table.path and case.images]
+
+
+def _suspicions(reading: Reading, layout: Layout, index: RowIndex) -> tuple[Suspicion, ...]:
+    """Return the unused column that seems to give the patients, with its cells in each table."""
     pairs = zip(reading.cases, index.scans, strict=False)
     # The patients that only join the views of a study do not count as given.
     cases = [replace(case, patient=scan.patient) if layout.patient is None else case for case, scan in pairs]
-    cases = [case for case in cases if case.table == table.path]
-    unused = [column for column, name in enumerate(table.columns) if name in reading.columns.get("unused", ())]
-    notices = unused_column_notices(table, unused, cases)
-    return notices + unclear_cell_notices(reading.tables, reading.wanted, reading.cases, description)
+    by_column: dict[str, Suspicion] = {}
+    for table in reading.tables:
+        unused = [column for column, name in enumerate(table.columns) if name in reading.columns.get("unused", ())]
+        for found in suspected_column(table, unused, _cases_of(table, cases)):
+            earlier = by_column.get(found.setting, found)
+            by_column[found.setting] = replace(earlier, patients={**earlier.patients, **found.patients})
+    return tuple(by_column.values())
 
 
 def _uses(

@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Case, Notice, notice_about
+from fedward_imaging.datasets.cases import Case, Notice, Suspicion, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.tables import columns
@@ -37,8 +37,8 @@ _TICKS = frozenset(("1", "x", "y", "yes", "ja", "true", "+", "pos", "positive", 
 """The cells that mark a finding in a column whose other cells are left blank."""
 
 
-def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Warn about columns that seem to give the patients that the cases lack.
+def suspected_column(table: Table, unused: Sequence[int], cases: Sequence[Case]) -> tuple[Suspicion, ...]:
+    """Return the column that seems most to give the patients that the cases lack.
 
     Args:
         table: the table of labels.
@@ -46,19 +46,20 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
         cases: the cases that have a row in the table, with the patients and splits that they had before.
     """
     rows = {row.line: row for row in table.rows}
-    names = [case.name for case in cases]
     cells = {column: [caseless(rows[case.lines[0]].cells[column]) for case in cases] for column in unused}
-    notices: tuple[Notice, ...] = ()
     likeness = {column: _patient_likeness(table.columns[column], cells[column], cases) for column in unused}
-    if not any(case.patient for case in cases) and any(likeness.values()):
-        notices += notice_about(
-            names,
-            NoticeCode.SAME_PATIENT_SUSPECTED,
-            "a patient may end up in two splits, because a column that seems to contain patient IDs is not used",
-            "If it identifies patients, or lesions that must stay together, add to dataset.json:",
-            setting("patientColumn", table.columns[max(likeness, key=likeness.__getitem__)]),
-        )
-    return notices
+    if any(case.patient for case in cases) or not any(likeness.values()):
+        return ()
+    best = max(likeness, key=likeness.__getitem__)
+    named = zip(cases, cells[best], strict=True)
+    suspicion = Suspicion(
+        {case.image_files[0]: cell for case, cell in named if case.images and columns.class_in(cell)},
+        "a column that seems to contain patient IDs",
+        "If it identifies patients, add to dataset.json:",
+        setting("patientColumn", table.columns[best]),
+        rests_on_classes=likeness[best] == 1,
+    )
+    return (suspicion,)
 
 
 def unclear_cell_notices(

@@ -1,7 +1,5 @@
 """Near copies in simulated sites, comparisons, the check's page and a run's warnings."""
 
-import json
-
 import pytest
 from tests.unit.imaging.datasets.repeated_scans import brighter, divided, picture_of, strangers, twins, write_pictures
 
@@ -121,26 +119,22 @@ def test_a_run_counts_scored_near_copies_across_sites(
     assert expected in warning.message
 
 
-def test_the_check_has_one_finding_and_shows_disagreeing_classes_first(tmp_path, two_sites):
+def test_the_check_warns_of_copies_between_sites_and_shows_disagreeing_classes_first(tmp_path, two_sites):
     (two_sites["north"] / "val.txt").write_text("a5")
     (two_sites["south"] / "val.txt").write_text("c5")
     report = check_folders(list(two_sites.values()), Data(dataset="scans"))
-    (finding,) = (each for each in report.causes() if each.warning.code == "NearCopies")
-    assert len(finding.cases) == 6
+    findings = [each for each in report.causes() if each.warning.code == "NearCopies"]
+    assert [(len(each.cases), each.warning.needs_action) for each in findings] == [(4, True), (2, False)]
     write_page(tmp_path / "check.html", report, 1)
     section = (tmp_path / "check.html").read_text().split('id="near-copies"')[1].split("<h2")[0]
     assert section.count("<img") == 6
     assert section.index("north/b0") < section.index("classes disagree") < section.index("south/")
 
 
-def test_check_and_plan_single_out_held_out_cases_with_a_copy_in_training(tmp_path, two_sites):
+def test_the_page_shows_held_out_cases_with_a_copy_in_training_first(tmp_path, two_sites):
     (two_sites["north"] / "split.json").write_text('{"val": ["a5"], "test": ["a4"]}')
     (two_sites["south"] / "split.json").write_text('{"val": ["c5"], "test": ["b2"]}')
     report = check_folders(list(two_sites.values()), Data(dataset="scans"))
-    for findings in (report.causes(), configured(job_on(two_sites)).site_data.findings):
-        finding = next(each for each in findings if each.warning.code == "NearCopies")
-        assert finding.hint.endswith(": 1 in test (b2 at south)")
-        assert "in test" not in finding.warning.model_dump_json()
     write_page(tmp_path / "check.html", report, 1)
     section = (tmp_path / "check.html").read_text().split('id="near-copies"')[1]
     assert section.index("south/b2") < section.index("north/b0") < section.index("south/b1")
@@ -181,19 +175,20 @@ for task in federation:
 
 @pytest.mark.process
 @pytest.mark.parametrize(
-    ("arguments", "expected"),
+    ("arguments", "expected", "needs_action"),
     [
-        ("files, [each.stem for each in files]", "a near-duplicate of 2 validation cases"),
-        ("range(len(files)), range(len(files))", "may train on one and score the other"),
+        ("files, [each.stem for each in files]", "no scored case was found to have one", False),
+        ("range(len(files)), range(len(files))", "may train on one and score the other", True),
     ],
 )
-def test_a_run_reports_near_and_exact_copies_that_a_program_lists_itself(tmp_path, arguments, expected):
-    north = write_pictures(tmp_path / "north", twins(4) | {"b1": picture_of(1)})
-    split = {"training": ["a0", "a1", "a2", "a3", "b2", "b3"], "validation": ["b0", "b1"]}
-    (north / "split.json").write_text(json.dumps(split))
+def test_near_and_exact_copies_stay_together_if_a_program_lists_their_files(
+    tmp_path, arguments, expected, needs_action
+):
+    north = write_pictures(tmp_path / "north", twins(4) | {"b1": picture_of(1), "b2": picture_of(2)})
     program = tmp_path / "train.py"
     program.write_text(LISTS_ITS_CASES.format(arguments=arguments))
-    assert run_local(load_job(program, ["rounds.count=1"], {"north": north}), tmp_path / "run").state == "Completed"
+    job = load_job(program, ["rounds.count=1", "data.validationFraction=0.4"], {"north": north})
+    assert run_local(job, tmp_path / "run").state == "Completed"
     (warning,) = read_warnings(tmp_path / "run")
-    assert warning.needs_action
+    assert warning.needs_action == needs_action
     assert expected in warning.message

@@ -13,16 +13,20 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import sites_that_trained
 from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.jobs.loading import load_job
+from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.evaluation import evaluation_request
-from fedward_cli.local.held_out_sets import is_held_out_set
+from fedward_cli.local.held_out_sets import is_held_out_set, with_held_out_sets
 from fedward_cli.local.overlap import Gap, overlap_with_ancestors, overlap_within_run
 from fedward_cli.local.overlap_warnings import scored_after_training
+from fedward_cli.local.seen_cases import leave_out_seen_cases
+from fedward_cli.records import Result
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.enrolment import CohortFolder
 
 SPLIT = {"training": ["ann", "bob", "cyd"], "validation": ["dan", "eve"], "test": ["fay"]}
 NAMES = [name for names in SPLIT.values() for name in names]
 HAS_TEST = {"testFraction": 0.2}
+FINISHED = {"state": "Completed", "name": "first", "startedAt": "2026-03-01T11:00:00Z", "roundsPlanned": 4}
 EXACT = {"gus": ("training", False), "ida": ("validation", False)}
 NEAR = {"hal": ("training", True), "joe": ("validation", True)}
 
@@ -83,8 +87,7 @@ def record_absence(run, **of_site):
     """Write the result of a run whose final model has no update of north."""
     model = {"round": 3, "digest": "0" * 64, "sites": {"trained": ["south"], "missing": {"north": 0}}}
     sites = [{"name": "north", **of_site}, {"name": "south", "rounds": 4}]
-    result = {"state": "Completed", "name": "first", "startedAt": "2026-03-01T11:00:00Z", "roundsPlanned": 4}
-    (run.out / "result.json").write_text(json.dumps(result | {"roundsDone": 4, "model": model, "sites": sites}))
+    (run.out / "result.json").write_text(json.dumps(FINISHED | {"roundsDone": 4, "model": model, "sites": sites}))
     run.model.touch()
 
 
@@ -165,6 +168,49 @@ def test_a_warning_counts_no_group_below_min_cases(tmp_path, trained, east, min_
     job.policies["east"] = policy.model_copy(update={"spec": policy.spec.model_copy(update={"privacy": privacy})})
     (warning,) = scored_after_training(run, run.read_plan(), job)
     assert patients in warning.detail
+
+
+def scored_at_east(tmp_path, sites, parent=None):
+    """Return the cases that an external site scores once the seen ones are left out, and whether it is external."""
+    job = load_job(None, folders=sites)
+
+    def leave_out(run, plan):
+        leave_out_seen_cases(run, job, plan, survey_sites(job, print).near_copies, print)
+
+    run = recorded_run(tmp_path / "run", sites, parent, external=["east"], data=HAS_TEST, before_cohorts=leave_out)
+    members = members_by_name(run, [("east", file.stem) for file in sites["east"].glob("images/*")])
+    result = Result.model_validate(FINISHED | {"sites": [{"name": "east", "isExternal": True}]})
+    (site,) = with_held_out_sets(result, run, run.read_plan(), overlap_with_ancestors(run, run.read_plan())).sites
+    return {name for (_, name), member in members.items() if member.part == "test"}, not site.is_held_out_set
+
+
+@pytest.mark.parametrize("model", ["trained", "pooled", "continued"])
+def test_an_evaluation_scores_only_unseen_patients_and_a_copy_of_the_training_site_is_not_external(
+    request, tmp_path, caplog, model, east
+):
+    assert scored_at_east(tmp_path, {"east": east}, request.getfixturevalue(model)) == ({"kim", "cyd"}, False)
+    assert "gus, hal, ida, joe" in caplog.text
+
+
+def test_an_external_site_does_not_score_what_another_site_of_its_run_trains_on(tmp_path, north, east):
+    assert scored_at_east(tmp_path, {"north": north, "east": east}) == ({"kim", "cyd"}, False)
+
+
+def test_a_hospital_that_shares_one_patient_stays_external(tmp_path, trained):
+    strangers = {name: scan_of(20 + number) for number, name in enumerate(["gus", "ida", "kim"])}
+    east = write_scans(tmp_path / "east", strangers | {"hal": scan_of(1, is_brighter=True)})
+    assert scored_at_east(tmp_path, {"east": east}, trained) == (set(strangers), True)
+
+
+def test_the_suspected_visits_of_a_seen_patient_are_not_scored(tmp_path, trained):
+    scans = {"P1_1": scan_of(0), "P1_2": scan_of(20), "P2_1": scan_of(21), "P2_2": scan_of(22)}
+    assert scored_at_east(tmp_path, {"east": write_scans(tmp_path / "east", scans)}, trained)[0] == {"P2_1", "P2_2"}
+
+
+def test_an_evaluation_without_an_unseen_case_stops(tmp_path, trained):
+    east = write_scans(tmp_path / "east", {"gus": scan_of(0), "hal": scan_of(1, is_brighter=True)})
+    with pytest.raises(InputError, match="has seen every case"):
+        scored_at_east(tmp_path, {"east": east}, trained)
 
 
 def test_a_tiny_scan_is_recognised_at_another_site(tmp_path):

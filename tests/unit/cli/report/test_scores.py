@@ -43,9 +43,9 @@ def plain(**values):
     [
         ({"test_overlap": "not found"}, "External"),
         ({"test_overlap": "unknown"}, "External"),
-        ({"test_overlap": "found"}, "Overlapping test"),
+        ({"test_overlap": "found"}, "Non-independent test"),
         ({"is_held_out_set": True}, "Held-out test"),
-        ({"is_held_out_set": True, "test_overlap": "found"}, "Overlapping test"),
+        ({"is_held_out_set": True, "test_overlap": "found"}, "Non-independent test"),
     ],
 )
 def test_only_unseen_patients_of_another_hospital_are_called_external(tmp_path, facts, term):

@@ -12,7 +12,8 @@ from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nn
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.inspection import inspect
-from fedward_imaging.datasets.splits.patients import case_patients, group_cases, patient_notices
+from fedward_imaging.datasets.splits.patients import case_patients, group_cases
+from fedward_imaging.datasets.splits.visits import suspected_visits
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.plan import Data
@@ -109,7 +110,7 @@ def test_invalid_json_is_located_but_not_quoted(name, text, detail, tmp_path):
         ({"numTraining": 7}, {"CaseCountDiffers": 1}),
         ({"training": entries(NAMES[:5])}, {"FilesUnused": 2}),
         ({"training": entries(NAMES, fold=0)}, {"SplitNotApplied": 1}),
-        ({"patients": {"case0.nii.gz": 1}}, {"PatientUnknown": 5}),
+        ({"patients": {"case0.nii.gz": 1}, "oneCasePerPatient": True}, {}),
         ({"patients": 6}, {}),
         ({"patientPattern": "case"}, {"NoValidationCases": 1}),
     ],
@@ -180,14 +181,12 @@ def test_visits_are_suspected(form, tmp_path):
     assert warnings_of(nnunet(tmp_path, names)) == {"SamePatientSuspected": 18}
 
 
-@pytest.mark.parametrize("is_external", [False, True])
-def test_suspected_visits_get_a_line_to_paste_and_the_risk_that_applies(is_external, tmp_path):
+def test_suspected_visits_get_a_line_to_paste(tmp_path):
     names = ["ALWI_003", "ALWI_007", "DAPA_002", "DAPA_007"]
-    notices = survey(nnunet(tmp_path, names), is_external=is_external).notices
+    notices = survey(nnunet(tmp_path, names)).notices
     (notice,) = (each for each in notices if each.code == "SamePatientSuspected")
     pattern = json.loads("{" + notice.setting + "}")["patientPattern"]
     assert patients_of(names, pattern) == ["ALWI", "ALWI", "DAPA", "DAPA"]
-    assert ("too narrow" in notice.remedy) == ("splits" not in notice.message) == is_external
 
 
 @pytest.mark.parametrize("form", ["case{}_0000", "case_000{}"])
@@ -244,8 +243,8 @@ NUMBERED = ["DU5849", "DU5851", "DU6399", "DU7008", "DU7013", "DU8162"]
     ],
 )
 def test_visits_are_told_from_similar_codes(names, suspects):
-    notices = patient_notices([Case(name, {}, None) for name in names], None)
-    assert [name for notice in notices for name in notice.cases] == suspects
+    likely, _ = suspected_visits(names)
+    assert set().union(*likely) == set(suspects)
 
 
 def test_a_patient_counts_once_in_any_letter_case_and_other_spellings_get_a_warning(tmp_path):
@@ -284,9 +283,10 @@ def test_a_table_fixes_the_split_in_every_layout(layout, tmp_path):
     assert (split.training, split.validation) == (list(NAMES[:3]), list(NAMES[3:5]))
 
 
-def test_a_table_that_is_not_followed_gets_a_warning_and_one_without_a_split_is_ignored(tmp_path):
+def test_a_table_that_is_not_followed_stops_or_warns_and_one_without_a_split_is_ignored(tmp_path):
     write_table(nnunet(tmp_path), [f"other{number}" for number in range(6)])
-    assert warnings_of(tmp_path) == {"SplitNotApplied": 1}
+    with pytest.raises(RefusedError, match="names no case"):
+        split_of(tmp_path)
     write_table(nnunet(tmp_path, validation=entries(NAMES[:1])))
     assert (split_of(tmp_path).validation, warnings_of(tmp_path)) == (["case0"], {"SplitNotApplied": 4})
     (tmp_path / "meta.csv").write_text("image_id;protocol\ncase0;split bolus")

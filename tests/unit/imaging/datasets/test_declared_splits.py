@@ -150,11 +150,9 @@ def test_sheets_may_be_named_after_the_splits(root):
         ({"split.json": {"training": TRAIN, "validation": [], "test": TEST}}, "........--XX", 0),
         ({"split.json": {"training": NAMES, "validation": []}}, "tttttttttttt", 0),
         ({"split.json": {"training": [], "validation": VAL}}, "--------VV--", 0),
-        ({"split.json": [NAMES]}, DRAWN, 1),
         ({"split.json": {"training": NAMES, "validation": [], "test": TEST}}, TESTED, 1),
         ({"split.json": LISTS, "tables/meta.csv": ["image_id,split", "c10,test", "c11,train"]}, WHOLE, 1),
         ({"split.csv": [row.replace("train", "A") for row in table("case,group", "{name},{word}")]}, DRAWN, 1),
-        ({"holdout.txt": ["4711"]}, DRAWN, 1),
         ({"testdata.txt": TEST}, TESTED, 0),
         ({"Hold-Out.txt": ["c20, second opinion", "c21, blurred"]}, TESTED, 0),
         ({"holdout_flags.csv": ["case,holdout", *(f"{name},{name in TEST}" for name in NAMES)]}, TESTED, 0),
@@ -190,7 +188,7 @@ def test_sheets_may_be_named_after_the_splits(root):
         ({"val.txt": VAL}, "ttttttttVVtt", 0),
         ({"test.txt": [*TEST, "cl9"]}, TESTED, 1),
         ({"a.csv": ["case,split", "c10,train", "c11,external", "c12,", "c13,test"]}, ".-.X........", 0),
-        ({"Meier.json": LISTS, "old/test.txt": ["c10"]}, "XtttttttVVXX", 1),
+        ({"Meier.json": LISTS, "old/test.txt": ["c10"]}, WHOLE, 1),
         ({"split.json": LISTS, "old/test.txt": ["c10"]}, WHOLE, 1),
         ({"split.json": LISTS | {"train": NAMES}}, WHOLE, 1),
         ({"a.json": LISTS, "dataset.json": {"patients": {"c10": "P", "c18": "P"}}}, "-tttttttVVXX", 0),
@@ -210,6 +208,12 @@ def test_sheets_may_be_named_after_the_splits(root):
 )
 def test_partial_conflicting_and_doubtful_splits(root, files, splits, warnings):
     assert read(root, files) == (splits, warnings)
+
+
+@pytest.mark.parametrize("files", [{"split.json": [NAMES]}, {"holdout.txt": ["4711"]}], ids=first_name)
+def test_a_plainly_named_list_that_cannot_be_placed_stops(root, files):
+    with pytest.raises(RefusedError, match="splitFrom"):
+        read(root, files)
 
 
 @pytest.mark.parametrize(

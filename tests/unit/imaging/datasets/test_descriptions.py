@@ -202,19 +202,24 @@ def test_a_description_that_cannot_be_followed_is_refused_without_naming_files(t
     assert "Meier" not in refused.value.detail
 
 
-@pytest.mark.parametrize(
-    ("pattern", "code"),
-    [
-        ("*/{case}", "SplitNotApplied"),
-        ("{split}/{case}", "FilesUnused"),
-        ("train/{patient}_{case}", "SamePatientSuspected"),
-    ],
-)
-def test_a_description_that_may_mean_something_else_gets_a_warning(tmp_path, pattern, code):
+def described_as(root, pattern):
     for number, name in enumerate(["train", "test", "spare"], 10):
-        lay_out(tmp_path, name + "/a_b_{n}.jpg", name + "/a_b_{n}.png", [number])
-    declare(tmp_path, scanPath=f"{pattern}.jpg", maskPath=f"{pattern}.png")
-    assert [each.code for each in find_cases(tmp_path).notices] == [code]
+        lay_out(root, name + "/a_b_{n}.jpg", name + "/a_b_{n}.png", [number])
+    declare(root, scanPath=f"{pattern}.jpg", maskPath=f"{pattern}.png")
+    return find_cases(root)
+
+
+def test_a_test_folder_that_a_pattern_skips_is_still_held_out(tmp_path):
+    assert [case.side for case in described_as(tmp_path, "*/{case}").cases] == [None, "test", None]
+
+
+def test_a_folder_that_is_no_split_gets_a_warning(tmp_path):
+    assert [each.code for each in described_as(tmp_path, "{split}/{case}").notices] == ["FilesUnused"]
+
+
+def test_a_patient_that_fits_in_several_ways_is_suspected_to_be_the_shortest(tmp_path):
+    (suspicion,) = described_as(tmp_path, "*/{patient}_{case}").suspicions
+    assert set(suspicion.patients.values()) == {"a"}
 
 
 def test_a_job_without_a_target_on_folders_of_classes_is_told_the_target(tmp_path):

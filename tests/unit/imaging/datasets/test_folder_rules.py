@@ -75,10 +75,9 @@ def test_a_table_of_patients_outranks_folders(tmp_path):
         assert [case.patient for case in folder.cases] == [f"K{n % 6}" for n in NUMBERS]
 
 
-def test_a_few_numbered_folders_are_not_silently_patients(tmp_path):
-    assert (
-        warnings_of(in_thirds(tmp_path, ["ward7", "ward8", "ward9"]))["PatientUnknown"].setting == '"patientFolder": 1'
-    )
+def test_the_check_shows_that_a_few_numbered_folders_are_patients(tmp_path):
+    sources = survey(in_thirds(tmp_path, ["ward7", "ward8", "ward9"])).account.sources
+    assert sources["patients"] == "from the folders of level 1"
 
 
 def test_names_that_count_the_pictures_of_a_class_are_no_visits(tmp_path):
@@ -102,11 +101,11 @@ def test_both_tasks_take_patients_and_split_from_the_table_of_a_standard_layout(
         assert [(case.patient, case.side) for case in folder.cases[::2]] == [("K0", "test"), ("K1", None), ("K2", None)]
 
 
-def test_files_that_are_named_for_testing_are_not_trained_on_silently(tmp_path):
+def test_files_that_are_named_for_testing_are_held_out(tmp_path):
     lay_out(tmp_path, "train_{n}.png|testA_{n}.png", "train_{n}_drawn.png|testA_{n}_drawn.png")
-    assert warnings_of(tmp_path)["SplitNotApplied"].count == 12
+    assert survey(tmp_path).declared_tests == 12
 
 
-def test_many_folders_that_may_be_years_are_patients_with_a_warning(tmp_path):
+def test_many_folders_that_may_be_years_are_patients(tmp_path):
     lay_out(tmp_path, "20{n}/a.png|20{n}/b.png", "20{n}/a_roi.png|20{n}/b_roi.png")
-    assert (survey(tmp_path).patients, warnings_of(tmp_path)["PatientUnknown"].count) == (12, 24)
+    assert survey(tmp_path).patients == 12

@@ -337,15 +337,12 @@ def test_numbered_classes_may_hold_the_same_numbered_patients(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "code"),
-    [
-        ("people.csv", "image,patient\ne00,A\ne01,A\ne00,B\n", "SamePatientSuspected"),
-        ("people.csv", "image,patient,note\ne00,A,small, round\ne01,A,\n", "SamePatientSuspected"),
-    ],
+    "text", ["image,patient\ne00,A\ne01,A\ne00,B\n", "image,patient,note\ne00,A,small, round\ne01,A,\n"]
 )
-def test_patients_or_a_split_that_are_not_followed_get_a_warning(wards, name, text, code):
-    (wards / name).write_text(text)
-    assert list(settings(wards)) == [code]
+def test_a_damaged_table_of_patients_stops(wards, text):
+    (wards / "people.csv").write_text(text)
+    with pytest.raises(RefusedError, match="a table with the patients"):
+        settings(wards)
 
 
 def test_a_list_of_test_cases_is_followed(wards):

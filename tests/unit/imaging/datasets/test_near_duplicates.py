@@ -11,7 +11,6 @@ from tests.unit.imaging.datasets.repeated_scans import (
     compressed,
     divided,
     picture_of,
-    strangers,
     twins,
     write_pictures,
 )
@@ -121,16 +120,11 @@ def test_a_drawn_split_keeps_near_copies_together_as_different_patients(tmp_path
     assert [each.count for each in found.notices() if each.code == "NearCopies"] == [16]
 
 
-def test_declared_patients_keep_the_split_of_their_names(tmp_path):
-    found = checked(write_pictures(tmp_path / "twins", twins(), oneCasePerPatient=True))
-    assert splits_of(found) == splits_of(checked(write_pictures(tmp_path / "strangers", strangers())))
-    assert divided(splits_of(found))
-    assert len(found.near_copies.pairs) == 8
-
-
-def test_a_near_copy_without_a_patient_stays_with_its_declared_original(tmp_path):
-    found = checked(write_pictures(tmp_path, twins(4), patientPattern=r"(a\d)"))
+@pytest.mark.parametrize("declared", [{}, {"patientPattern": r"(a\d)"}])
+def test_near_copies_of_declared_patients_stay_together_too(tmp_path, declared):
+    found = checked(write_pictures(tmp_path, twins(), oneCasePerPatient=True, **declared))
     assert divided(splits_of(found)) == []
+    assert [each.needs_action for each in found.notices() if each.code == "NearCopies"] == [False]
 
 
 def test_the_scans_of_one_declared_patient_give_no_warning(tmp_path):
@@ -138,10 +132,19 @@ def test_the_scans_of_one_declared_patient_give_no_warning(tmp_path):
     assert "NearCopies" not in {each.code for each in found.notices()}
 
 
-def test_a_declared_split_stays(tmp_path):
-    split = {"training": ["a0", "a1", "a2", "a3", "b3"], "validation": ["b0", "b1"], "test": ["b2"]}
+def test_a_declared_split_keeps_its_scored_cases_and_trains_without_their_copies(tmp_path):
+    split = {"training": ["a0", "a1", "a2", "a3", "b2", "b3"], "validation": ["b0"], "test": ["b1"]}
     (write_pictures(tmp_path, twins(4)) / "split.json").write_text(json.dumps(split))
-    assert splits_of(checked(tmp_path)) == {name: part for part, names in split.items() for name in names}
+    kept = split | {"training": ["a2", "a3", "b2", "b3"]}
+    assert splits_of(checked(tmp_path)) == {name: part for part, names in kept.items() for name in names}
+
+
+def test_copies_stay_in_training_with_a_warning_if_nothing_else_would_train(tmp_path):
+    split = {"training": ["a0", "a1"], "validation": ["b0"], "test": ["b1"]}
+    (write_pictures(tmp_path, twins(2)) / "split.json").write_text(json.dumps(split))
+    found = checked(tmp_path)
+    assert len(found.used) == 4
+    assert [each.needs_action for each in found.notices() if each.code == "NearCopies"] == [True]
 
 
 def test_near_copies_leave_no_split_empty(tmp_path):
@@ -179,10 +182,10 @@ WHOLE_SPLIT = {"training": ["a0", "a1", "a2", "a3", "b3"], "validation": ["b0", 
     ("declared", "split", "settings", "is_searched"),
     [
         ({}, None, {}, True),
-        ({"patientPattern": r"(a\d)"}, None, {}, True),
         ({}, {"training": ["a0", "a1", "a2", "a3", "b2", "b3"], "validation": ["b0", "b1"]}, {}, True),
-        ({"oneCasePerPatient": True}, None, {}, False),
-        ({}, WHOLE_SPLIT, {}, False),
+        ({"oneCasePerPatient": True}, None, {}, True),
+        ({}, WHOLE_SPLIT, {}, True),
+        ({}, None, {"is_external": True}, False),
         ({}, None, {"joins_near_copies": False}, False),
     ],
 )

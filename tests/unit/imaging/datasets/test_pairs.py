@@ -230,7 +230,7 @@ def test_the_studies_of_a_dozen_patients_stay_together(tmp_path):
 )
 def test_folders_that_may_be_patients_are_not_parted_silently(tmp_path, folders, patients):
     in_folders(tmp_path, folders)
-    assert [each.setting for each in find_cases(tmp_path).notices] == ['"patientFolder": 1']
+    assert [each.setting for each in survey(tmp_path).notices if each.setting] == ['"patientFolder": 1']
     declare(tmp_path, patientFolder=1)
     assert (survey(tmp_path).patients, find_cases(tmp_path).notices) == (patients, ())
 
@@ -247,8 +247,8 @@ def test_a_table_for_each_side_gives_split_and_patients(tmp_path):
 @pytest.mark.parametrize(
     ("name", "text", "code"),
     [
-        ("Meier.csv", "file,patient\n10.png,A\n11.png,A\n10.png,B\n", "SamePatientSuspected"),
-        ("Meier.csv", "file,patient,note\n10.png,A,small, round\n11.png,A,\n", "SamePatientSuspected"),
+        ("Meier.csv", "file,patient\n10.png,A\n11.png,A\n10.png,B\n", "PatientUnknown"),
+        ("Meier.csv", "file,patient,note\n10.png,A,small, round\n11.png,A,\n", "PatientUnknown"),
         ("Meier.csv", "file,split\n10.png,0\n11.png,1\n", "SplitNotApplied"),
         ("lists/val.txt", "98\n99\n", "SplitNotApplied"),
         ("test_notes.txt", "Drawn by two readers.\n", None),

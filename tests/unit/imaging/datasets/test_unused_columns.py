@@ -4,6 +4,8 @@ import pytest
 from tests.unit.imaging.datasets.classified_sites import site
 
 from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.splits.suspects import find_suspects, suspect_notices
+from fedward_protocol.plan import Data
 
 PEOPLE = ["Meier", "Meier", "Khan", "Khan"]
 SIDES = ["train", "train", "val", "val"]
@@ -22,7 +24,9 @@ SIDES = ["train", "train", "val", "val"]
     ],
 )
 def test_such_a_column_gets_a_warning_that_does_not_quote_the_table(tmp_path, columns, codes):
-    notices = find_classified(site(tmp_path, diagnosis=list("abab"), **columns), {"diagnosis": ()}).notices
+    folder = find_classified(site(tmp_path, diagnosis=list("abab"), **columns), {"diagnosis": ()})
+    suspects = find_suspects(folder, Data(dataset="site"), may_use_classes=True)
+    notices = [*folder.notices, *suspect_notices(folder, suspects, ["training"] * 4)]
 
     assert [each.code for each in notices] == codes
     assert not any(word in each.message + each.remedy for each in notices for word in ("PatientName", "Meier"))

@@ -17,12 +17,13 @@ from hypothesis import strategies as st
 from tests.loading import load
 from tests.unit.node.trainer import brats_folders as folders
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder
+from fedward_imaging.datasets.cases import Case, Checked, Folder, Volume
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.regions import region_codes
-from fedward_imaging.datasets.splits.patients import group_cases, patient_notices
+from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_imaging.datasets.splits.split import split_cases
+from fedward_imaging.datasets.splits.suspects import find_suspects
 from fedward_node.trainer.main import EXIT_REFUSED, main
 from fedward_protocol.datasets.inspection import LONGEST_REPORT, Inspection, Obstacle, Problem
 from fedward_protocol.plan import Data
@@ -320,7 +321,7 @@ NUMBERED = [f"P_{number}" for number in range(10)]
 
 
 @pytest.mark.parametrize(
-    ("cases", "pattern", "patients", "warns"),
+    ("cases", "pattern", "patients", "is_suspected"),
     [
         (["sub-01_ses-1", "sub-01_ses-2"], None, ["sub-01", "sub-01"], False),
         (NUMBERED, None, NUMBERED, False),
@@ -331,13 +332,14 @@ NUMBERED = [f"P_{number}" for number in range(10)]
         (["P01a", "P01b", "P02a"], None, ["P01a", "P01b", "P02a"], True),
         (["P01a", "P02a", "P03a"], None, ["P01a", "P02a", "P03a"], False),
         (["P01_a", "P01_b", "P02_a"], r"^(P\d+)", ["P01", "P01", "P02"], False),
-        (["P01_a", "other"], r"^(P\d+)", ["P01", "other"], True),
+        (["P01_a", "other"], r"^(P\d+)", ["P01", "other"], False),
     ],
 )
-def test_the_patient_is_read_from_the_name_with_a_warning_if_unsure(cases, pattern, patients, warns):
-    named = [Case(name, {}, None) for name in cases]
+def test_the_patient_is_read_from_the_name_or_else_suspected(cases, pattern, patients, is_suspected):
+    named = tuple(Case(name, {"ct": Volume(Path(name))}, None) for name in cases)
     assert group_cases(named, pattern) == patients
-    assert bool(patient_notices(named, pattern)) == warns
+    data = Data(dataset="site", patient_pattern=pattern)
+    assert bool(find_suspects(Folder("pairs", named, (), {}), data, may_use_classes=True)) == is_suspected
 
 
 def test_the_hospitals_own_split_is_used_with_any_unicode_normalisation(tmp_path):

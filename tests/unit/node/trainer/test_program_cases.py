@@ -10,15 +10,17 @@ from contextlib import nullcontext
 import numpy as np
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets.repeated_scans import picture_of, twins, write_pictures
 from tests.unit.node.trainer.own_programs import bundle_lists, federation_at, open_bundle
 
+from fedward_imaging.programs.declarations import read_declarations
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.cohort_search import CohortIndex
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, EarlierCases, Enrolment
 from fedward_protocol.datasets.held_out import parts_in_study
 from fedward_protocol.files import write_file
-from fedward_protocol.plan import Fold
+from fedward_protocol.plan import Data, Fold
 from fedward_protocol.reasons import RefusedError
 
 KEY = b"k" * 32
@@ -343,6 +345,21 @@ def test_a_job_that_has_begun_with_positions_keeps_its_split(data, cohort):
     cohort.found.replace(cohort.fixed)
     describe(data)
     assert federation_at(data).split(range(16), range(16)) == first
+
+
+@pytest.mark.parametrize("key", ["patiens", "pateints", "patientPatern", "setAsid"])
+def test_a_misspelt_key_stops_a_program(tmp_path, key):
+    write_pictures(tmp_path, twins(2), **{key: {"a0": "P", "b0": "P"}})
+    with pytest.raises(RefusedError, match=key):
+        read_declarations(tmp_path, Data(dataset="scans"))
+
+
+def test_the_own_list_of_a_program_keeps_suspected_visits_together(tmp_path):
+    write_pictures(tmp_path, {f"P{number // 3}_{number % 3}": picture_of(number) for number in range(18)})
+    files = sorted(tmp_path.glob("images/*.png"))
+    split = federation_at(tmp_path).split(files, [file.stem for file in files])
+    assert len(split.validation) == 3
+    assert {file.stem[:2] for file in split.validation}.isdisjoint(file.stem[:2] for file in split.training)
 
 
 def test_positions_stop_the_site_unless_they_come_with_the_hospitals_patients(data):

@@ -51,6 +51,7 @@ class Doubt(StrEnum):
     ALL_CASES = "holds out every case"
     OTHER_PURPOSE = "seems to hold results or notes"
     NOT_PLAIN = "may have another purpose"
+    STRAY = "lies in a sub-folder and covers only some of the cases"
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +70,7 @@ class Source:
         unplaced: The cases that its files mention outside the lists as they were read, by the text that names them.
         joins_cohorts: As in `Listing`.
         has_only_numbers: All of its names are short numbers.
+        is_plain: Its files, keys and headings have only words for splits and lists, as test_ids.txt has.
     """
 
     group: str
@@ -84,6 +86,7 @@ class Source:
     unplaced: Mapping[str, Found] = field(default_factory=dict)
     joins_cohorts: bool = False
     has_only_numbers: bool = False
+    is_plain: bool = False
 
     @property
     def family(self) -> str:
@@ -145,7 +148,10 @@ class _Search:
     def _unreadable(self, path: Path) -> Source:
         title = title_of(path)
         absent = {title: wording.split_of(title) or LEFT_OUT}
-        return Source(path.name, (path,), is_own=self._is_own(path), absent=absent, doubt=Doubt.UNREADABLE)
+        source = Source(path.name, (path,), is_own=self._is_own(path), absent=absent, doubt=Doubt.UNREADABLE)
+        if not wording.is_plain(title):
+            return source
+        return replace(source, is_plain=True, unplaced=self._mentioned(source, ()))
 
     def _preferred(self, path: Path, listings: list[Listing]) -> list[Listing]:
         """Return those of a file's listings that make its others irrelevant, or else all."""
@@ -177,9 +183,31 @@ class _Search:
             return Doubt.OTHER_PURPOSE
         if self._labelled <= source.cases_in(*HELD_OUT):
             return _doubt_without_training(source, listings)
-        if self._is_evident(source, listings, found):
-            return None
-        return Doubt.NOT_PLAIN
+        if not self._is_evident(source, listings, found):
+            return Doubt.NOT_PLAIN
+        return Doubt.STRAY if self._is_stray(source, found) else None
+
+    def _is_stray(self, source: Source, found: Sequence[Source]) -> bool:
+        """Return whether a list in a sub-folder may be left over from an experiment, as runs/debug/val.txt is."""
+        home = source.paths[0].parent
+        if _is_declared(source) or source.paths[0] in self._case_tables or self._is_among_chosen_folds(source, found):
+            return False
+        if home in (self._root, self._description.folder) or self._has_cases(home):
+            return False
+        covered = set(source.splits)
+        for other in found:
+            # The lists of a published split may each cover one class, one centre or one fold.
+            if other.paths[0].parent.parent == home.parent or other.paths[0].parent == home:
+                covered.update(other.splits)
+        if self._are_most(covered):
+            return False
+        if source.is_complete:
+            # It would leave most cases out.
+            return True
+        return not wording.is_place_of_lists(Path(relative_path(self._root, home)).parts)
+
+    def _has_cases(self, folder: Path) -> bool:
+        return any(folder in path.parents for case in self._folder.cases for path in case.image_files)
 
     def _holds_results(self, source: Source, listing: Listing) -> bool:
         if _is_declared(source):
@@ -310,6 +338,7 @@ class _Search:
             contradicted=Found(contradicted),
             joins_cohorts=any(listing.joins_cohorts for listing in listings),
             has_only_numbers=all(map(SHORT_NUMBER.fullmatch, names)),
+            is_plain=_are_plain(listings),
         )
         return self._with_training(source, listings)
 
@@ -404,6 +433,10 @@ class _Search:
         if source.column is not None or source.paths[0].name == DESCRIPTION:
             # A table and dataset.json name cases for other purposes too.
             return {}
+        return self._mentioned(source, listings)
+
+    def _mentioned(self, source: Source, listings: Sequence[Listing]) -> dict[str, Found]:
+        """Return the cases that a source's files mention, and that it does not place, by the text that names them."""
         unplaced = {}
         for text in sorted(_possible_names(source, listings)):
             found = self._finder.find(text)

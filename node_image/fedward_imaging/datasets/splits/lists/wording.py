@@ -29,6 +29,8 @@ _METRIC = re.compile(
     r"\b(dice|dsc|m?iou|jaccard|hausdorff|assd|nsd|auc|auroc|logits?|metrics?|predictions?|submission|doubt)\b"
     r"|^(y |model |mean )?(preds?|predicted|probs?|proba|probability|loss|accuracy|hd)\b"
 )
+_OF_LISTS = re.compile(r"(list|split|fold|partition|imageset|meta|metadata|annotation|label|doc|config|txt|csv)s?|sets")
+_OF_EXPERIMENTS = re.compile(r"(run|exp|experiment|debug|old|backup|bak|te?mp|scratch|checkpoint)s?")
 _OUTPUT = re.compile(r"(result|score|log|error|output)s?")
 
 
@@ -91,6 +93,14 @@ def mentions_split(text: str) -> bool:
     """Return whether a text is like "official split" or "train_test"."""
     words = _words(text)
     return bool({"split", "splits", "datasplit", "partition"} & {*words}) or {TRAINING, TEST} <= {*map(split_of, words)}
+
+
+def is_place_of_lists(folders: Iterable[str]) -> bool:
+    """Return whether folders are named like ImageSets/Main or splits, and none of them like runs or old_splits."""
+    words = [word for folder in folders for word in _words(folder)]
+    if any(_OF_EXPERIMENTS.fullmatch(word) or _OUTPUT.fullmatch(word) for word in words):
+        return False
+    return any(_OF_LISTS.fullmatch(word) or _split_of_word(word) for word in words)
 
 
 def names_metric(text: str) -> bool:
