@@ -105,6 +105,12 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
     return Source(folder, Path(base), description.document, meaning, credited, classes)
 
 
+def _has_misleading_folders(source: Source, cases: Sequence[Case]) -> bool:
+    """Return whether the folders of these cases look like patients, although those of the whole source do not."""
+    are_suspected = any(each.setting.startswith('"patientFolder"') for each in source.folder.suspicions)
+    return not are_suspected and bool(grouping_folders(source.base, cases))
+
+
 def write_subset(
     source: Source, used: Sequence[Case], unlabelled: Sequence[Case], target: Path, advance: Callable[[], None]
 ) -> tuple[str, ...]:
@@ -141,7 +147,7 @@ def write_subset(
         document[automatic_labels.FIELD] = own
     if patients := {name: case.patient for name, case in named if case.patient}:
         document["patients"] = patients
-    elif "patientFolder" in source.document or grouping_folders(source.base, cases):
+    elif "patientFolder" in source.document or _has_misleading_folders(source, cases):
         document |= without_patient_folders
     # Even an empty one shows that the folder is a dataset, and not a patient or a class of its parent.
     _write_json(target / DESCRIPTION, document)
