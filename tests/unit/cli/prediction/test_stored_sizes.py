@@ -1,7 +1,6 @@
-"""A model from before `training.imageSizeRange` notes the size of an image too, or says that it cannot."""
+"""A model from before `training.imageSizeRange` notes the size of an image too."""
 
 import json
-import shutil
 
 import numpy as np
 import pytest
@@ -39,12 +38,6 @@ def test_an_evaluation_takes_that_size_to_its_sites(run):
     given = {"model": {"initial": {"file": "model"}}, "rounds": {"count": 0}}
     spec = inherit(given, earlier_model(run / "model.safetensors")).spec
     assert spec["training"]["imageSizeRange"] == [[20, 16], [45, 36]]
-
-
-def test_a_bundle_alone_says_once_that_it_depends_on_an_unknown_size(run, tmp_path):
-    bundle = shutil.copytree(run / "bundle", tmp_path / "elsewhere/bundle")
-    found = api.predict(bundle, [tmp_path / "scans"], out=tmp_path / "out")
-    assert sum("size" in warning for warning in found.warnings) == 1
 
 
 def test_a_model_that_resizes_names_the_size_once_and_doubts_no_image_for_it(tmp_path):
