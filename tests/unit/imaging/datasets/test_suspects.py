@@ -145,6 +145,7 @@ def test_a_pattern_that_misses_cases_stops_until_they_are_declared(tmp_path):
     assert "p01_002" in explain(refused.value)
     assert "p01_002" not in str(refused.value)
     assert len(checked(tmp_path, is_external=True).used) == 7
+    assert len(checked(tmp_path, refuses_misreadings=False).used) == 7
     assert len(checked(write(tmp_path, names, pattern | {"oneCasePerPatient": True})).used) == 7
 
 
