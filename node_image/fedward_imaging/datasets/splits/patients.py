@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
@@ -172,7 +173,9 @@ def check_patients_are_known(folder: Folder, data: Data, cases: Sequence[Case]) 
             explanation = f"{notice.message}. {notice.remedy} {notice.setting}".rstrip(". ")
             raise ExplainedError(Reason.MALFORMED, notice.message, explanation, remedy, distinct)
     description = read_description(folder.description) if folder.description else None
-    if description and (description.patients or description.patient_pattern):
+    # A map that only joins cases lists the people with several scans, and so leaves out the others on purpose.
+    lists_everyone = description is not None and 1 in Counter(description.patients.values()).values()
+    if description and (lists_everyone or description.patient_pattern):
         source = f'"{"patientPattern" if description.patient_pattern else "patients"}" in {DESCRIPTION}'
     elif data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in folder.cases):
         source = "data.patientPattern"

@@ -237,3 +237,12 @@ def test_the_inspection_stops_with_the_cause_and_without_counts_or_names(tmp_pat
     assert (report.inspection.cases, report.warnings, report.statistics) == (0, {}, None)
     assert '"labels"' in report.refusal
     assert "case0" not in text
+
+
+def test_a_map_of_patients_may_list_only_those_with_several_cases(tmp_path):
+    pictures(tmp_path, [255 * DISC] * 6)
+    repeated = {"case00": "A", "case01": "A"}
+
+    assert len(read(describe(tmp_path, patients=repeated))) == 6
+    with pytest.raises(RefusedError, match="misses some cases"):
+        read(describe(tmp_path, patients=repeated | {"case02": "B"}))
