@@ -36,7 +36,7 @@ def mask_numbers(indices: NDArray[Any], palette: NDArray[np.uint8], labels: Cont
         labels: the values that the mask may hold.
 
     Raises:
-        PaletteError: if an optimiser has renumbered several colours.
+        PaletteError: if an optimiser has renumbered several colours, or the background is unclear.
     """
     used = np.flatnonzero(np.bincount(indices.ravel()))
     if used[-1] >= len(palette):
@@ -48,6 +48,9 @@ def mask_numbers(indices: NDArray[Any], palette: NDArray[np.uint8], labels: Cont
     colours = palette[used]
     greys = set(colours[:, 0].tolist())
     is_grey = bool((colours == colours[:, :1]).all())
+    if is_grey and colours[:, 0].tolist() == [255, 0] and not is_on_black and not is_black[0]:
+        # By its numbers, this is a black label on white. By its colours, a white label covers most of the border.
+        raise PaletteError("a mask's palette has only white and black, and either may be the background")
     if is_grey and len(greys) == len(used) and all(grey in labels for grey in greys):
         return np.asarray(palette[indices, 0])
     if not is_on_black or is_black[0] or used[0] != 0:

@@ -108,7 +108,8 @@ def _has_colour_channels(page: Any) -> bool:
 
 
 def _by_palette(indices: NDArray[Any], page: Any, labels: Set[int] | None) -> NDArray[Any]:
-    palette = (page.colormap.T >> 8).astype(np.uint8)
+    # The format asks for 16 bits. As in libtiff, a table without a value above 255 has 8.
+    palette = (page.colormap.T >> (8 if page.colormap.max() > 255 else 0)).astype(np.uint8)
     if labels is None:
         return np.asarray(palette[indices[..., 0]])
     return mask_numbers(indices[:, :, 0, 0], palette, labels)[:, :, None, None]

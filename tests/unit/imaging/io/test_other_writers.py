@@ -239,6 +239,25 @@ def test_a_mask_of_two_labels_is_its_stored_numbers(ending, write, labels, tmp_p
     assert_read_as(study(tmp_path, ending, write, masks, labels), masks, labels or {"label_1": 1, "label_2": 2})
 
 
+@pytest.mark.parametrize("ending", [".png", ".bmp"])
+def test_black_on_white_without_further_colours_is_refused(ending, tmp_path):
+    with pytest.raises(RefusedError, match="either may be the background"):
+        study(tmp_path, ending, partial(with_palette, colours=[WHITE, BLACK]), [LESION, HEALTHY], None)
+
+
+def test_declared_colours_settle_black_on_white(tmp_path):
+    masks = [LESION, HEALTHY, 1 - LESION]
+    labels = {"background": "#ffffff", "lesion": "#000000"}
+    found = study(tmp_path, ".png", partial(with_palette, colours=[WHITE, BLACK]), masks, labels)
+    assert_read_as(found, masks, {"lesion": 1})
+
+
+def test_a_tiff_palette_of_8_bits_keeps_its_colours(tmp_path):
+    colours = np.array([WHITE, RED, GREEN] + [BLACK] * 253, np.uint16)
+    with_tifffile(tmp_path / "scan.tif", LABELS, photometric="palette", colormap=colours.T)
+    assert np.array_equal(read(tmp_path / "scan.tif"), colours[LABELS])
+
+
 def slicer_header(names):
     header = {}
     for index, name in enumerate(names):
