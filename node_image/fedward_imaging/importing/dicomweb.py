@@ -500,7 +500,8 @@ def _retrieve(study: str, series: str, instance: str, path: Path, client: _Clien
         file.writelines(only_part(chunks, boundary) if boundary else chunks)
         file.flush()
         draft = Path(file.name)
-        if not boundary and "Content-Length" not in response.headers and not _is_whole(draft):
+        # A proxy that buffers a response states the length of what it has received.
+        if not boundary and not _is_whole(draft):
             raise EOFError
         if _instance_uid_of(draft) != instance:
             raise ValueError("another instance")

@@ -48,7 +48,8 @@ class Handler(BaseHTTPRequestHandler):
             parts = [body]
         if fault < 1:
             parts[parts.index(body) :] = [body[: int(fault * len(body)) | 1]]
-        self.respond(200, {"Content-Type": server.kind}, *parts)
+        length = {"Content-Length": sum(map(len, parts))} if server.is_buffered else {}
+        self.respond(200, {"Content-Type": server.kind, **length}, *parts)
 
     def respond(self, status, headers, *parts):
         self.send_response(status)
@@ -80,6 +81,7 @@ def pacs(tmp_path, monkeypatch):
     monkeypatch.setenv("no_proxy", "*")
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         vars(server).update(paths=[], faults=[], waits=[], kind=MULTIPART, listing=str, offer=offer, download=download)
+        server.is_buffered = False
         monkeypatch.setattr(time, "sleep", server.waits.append)
         offer(write_study(tmp_path / "files", 1, {"Liver": LIVER})[0])
         threading.Thread(target=server.serve_forever, args=[0.01]).start()
@@ -166,3 +168,11 @@ def test_a_part_is_whole_wherever_its_message_is_divided(content, preamble, head
         read(message[:-1])
     with pytest.raises(ValueError, match="several"):
         read(message[:-2] + b"\r\n\r\n")
+
+
+@pytest.mark.parametrize("kind", [MULTIPART, "application/dicom"])
+def test_a_break_is_noticed_behind_a_proxy_that_states_the_length_of_the_rest(pacs, kind):
+    pacs.kind = kind
+    pacs.is_buffered = True
+    pacs.faults = [0.8]
+    assert_whole(pacs, pacs.download())
