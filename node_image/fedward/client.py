@@ -55,6 +55,7 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     """
     current = job()
     if current.initial is not None:  # the program runs at the hub
+        _check_patient_pattern(current)
         first, left_out = _first_model(model, current)
         unexchanged = _check_unexchanged(model, current)
         write_tensors(current.initial, first, _first_header(model, first, current, unexchanged))
@@ -101,6 +102,18 @@ def _check_unexchanged(model: Model, current: Job) -> UnexchangedTensors:
     for _, warning in unexchanged.warnings():
         sys.stderr.write(f"warning: {warning}\n")
     return unexchanged
+
+
+def _check_patient_pattern(current: Job) -> None:
+    """Refuse a `data.patientPattern` that cannot be used, before any hospital approves the job."""
+    pattern = current.plan.get("data", {}).get("patientPattern")
+    if not pattern:
+        return
+    # A program also runs without the libraries that read scans, and then does not use the pattern.
+    with suppress(ModuleNotFoundError):
+        from fedward_imaging.datasets.splits.patients import match_given
+
+        match_given(pattern, "")
 
 
 def _first_header(model: Model, first: Arrays, current: Job, unexchanged: UnexchangedTensors) -> dict[str, str]:

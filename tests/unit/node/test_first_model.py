@@ -15,8 +15,8 @@ from fedward_protocol.unexchanged_tensors import UnexchangedTensors
 def connect(tmp_path, monkeypatch):
     """Return a function that creates the first model of a job with these tensors that stay local."""
 
-    def create(model, *local, weights=None, rounds=1, **settings):
-        plan = {"model": {"local": local, **settings}, "rounds": {"count": rounds}}
+    def create(model, *local, weights=None, rounds=1, data=(), **settings):
+        plan = {"model": {"local": local, **settings}, "rounds": {"count": rounds}, "data": dict(data)}
         job = Job(plan, "", (), tmp_path, initial=tmp_path / "first", weights=weights)
         job.write(tmp_path / "job.json")
         fedward.job.cache_clear()
@@ -31,6 +31,11 @@ def test_the_program_ends_once_the_model_is_written(connect, tmp_path):
     with pytest.raises(SystemExit) as ended:
         connect({"head.w": np.ones(2, "f4")}, "head.*")
     assert (ended.value.code, read_tensors(tmp_path / "first")["head.w"].tolist()) == (0, [1, 1])
+
+
+def test_a_pattern_of_patients_that_no_site_could_use_is_refused(connect):
+    with pytest.raises(RefusedError, match=r"data\.patientPattern .* without lookahead"):
+        connect({"w": np.ones(2, "f4")}, data={"patientPattern": "^.+(?=_)"})
 
 
 @pytest.mark.parametrize(
