@@ -9,6 +9,7 @@ from itertools import islice, pairwise
 
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import ending_of
+from fedward_protocol.reasons import Reason, RefusedError
 
 CASE = "case"
 PATIENT = "patient"
@@ -26,7 +27,7 @@ Values = Mapping[str, str]
 _ANY_FOLDERS = "**/"
 _WILDCARD = re.compile(r"((?<![^/])\*\*/|\*|\{[^{}/]*\})")
 _MAX_WILDCARDS = 12
-_MAX_READINGS = 64
+_MAX_READINGS = 10_000
 
 
 class PatternError(ValueError):
@@ -84,10 +85,17 @@ class PathPattern:
         return len(self.ending) + sum(len(part) for part in self.parts if not _is_wildcard(part))
 
     def readings(self, path: str) -> list[Values]:
-        """Return the placeholders' values for each way in which a path matches, the greediest match first."""
+        """Return the placeholders' values for each way in which a path matches, the greediest match first.
+
+        Raises:
+            RefusedError: DATASET_FORMAT_UNKNOWN if there are too many ways.
+        """
         if self.ending and ending_of(path) != self.ending:
             return []
-        found = islice(_match(self.parts, stem_of(path), {}), _MAX_READINGS)
+        found = list(islice(_match(self.parts, stem_of(path), {}), _MAX_READINGS + 1))
+        if len(found) > _MAX_READINGS:
+            cause = f"a pattern in dataset.json fits one path in more than {_MAX_READINGS:,} ways"
+            raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, "let one star or placeholder cover more")
         return [{**values, **self.given} for values in found]
 
     def nearly_fits(self, path: str) -> bool:

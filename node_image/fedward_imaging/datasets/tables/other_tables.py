@@ -28,7 +28,7 @@ from fedward_protocol.reasons import RefusedError
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
     """Read the patients of a segmentation dataset from the first table that names most of its scans.
 
-    Other tables are not used, because they may serve another purpose.
+    The tables before it may serve another purpose, so their patients only join cases and follow opt-outs.
 
     Returns:
         The dataset with that table and with warnings about other tables, and the assignments of cases to patients
@@ -68,7 +68,8 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
             gives_patients = any(each.topic is Topic.PATIENTS for each in reading.proposals)
             recorded = reading.record_in(folder if gives_patients else warned)
             return with_table_patients(replace(recorded, cases=tuple(reading.cases)), patients), list(reading.proposals)
-        if candidates.are_chosen:
+        # However few scans it names, their patients must stay together, and be able to opt out under these names.
+        if candidates.are_chosen or any(patient != name for name, patient in patients.items()):
             warned = with_table_patients(warned, patients)
     return warned, []
 

@@ -5,12 +5,14 @@ import io
 import itertools
 import json
 import os
+import pickle
 
+import numpy as np
 import openpyxl
 import pandas
 import pytest
 from tests.unit.imaging.datasets.paired_files import drawing
-from tests.unit.imaging.datasets.sites import write
+from tests.unit.imaging.datasets.sites import declare, write
 
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
@@ -242,3 +244,50 @@ def test_other_numbered_folders_are_patients_or_are_refused(tmp_path):
         patients_in_folders(tmp_path, folders, 100)
     (tmp_path / "dataset.json").write_text('{"patientFolder": 1}')
     assert patients_in_folders(tmp_path, folders, 100) == folders
+
+
+def test_a_table_counts_among_any_number_of_similar_names(tmp_path):
+    study(tmp_path, has_masks=True)
+    for number in range(201):
+        (tmp_path / f"export{number}.csv").write_text("kV,mAs\n120,30\n")
+    (tmp_path / "export77.csv").write_text(as_text([HEADER, *ROWS]), "utf-8")
+    assert cases(tmp_path, has_masks=True) == expected(has_masks=True)
+
+
+def test_a_list_past_its_limit_is_refused_only_if_it_may_hold_a_split(tmp_path):
+    scans(tmp_path, [f"{{}}/scan{number}.png" for number in range(3)], has_masks=True)
+    features = {"features": "x" * (17 << 20)}
+    (tmp_path / "cases.pkl").write_bytes(pickle.dumps(features))
+    assert len(cases(tmp_path, has_masks=True)) == 3
+    (tmp_path / "cases.pkl").write_bytes(pickle.dumps(features | {"train": ["scan0", "scan1"], "test": ["scan2"]}))
+    with pytest.raises(RefusedError, match="larger than the limit of 16 MiB"):
+        cases(tmp_path, has_masks=True)
+
+
+def test_a_pattern_that_fits_in_countless_ways_is_refused(tmp_path):
+    scans(tmp_path, ["{}/" + "a_" * 40 + "1.png"], has_masks=True)
+    declare(tmp_path, scanPath="images/*_*_*_*_{case}.png", maskPath="masks/{case}.png")
+    with pytest.raises(RefusedError, match="more than 10,000 ways"):
+        cases(tmp_path, has_masks=True)
+
+
+def test_a_label_that_one_mask_of_thousands_has_is_found(tmp_path):
+    scans(tmp_path, [f"{{}}/scan{number:04}.png" for number in range(4100)], has_masks=True)
+    rare = drawing(10)
+    write(tmp_path / "masks/scan0001.png", np.where(rare, 128, 0).astype(np.uint8))
+    assert len(open_dataset(tmp_path, Selection(task=SEGMENTATION)).folder.labels) == 2
+
+
+@pytest.mark.parametrize("further_scans", [0, 20])
+def test_an_opt_out_counts_however_many_scans_the_table_omits(tmp_path, further_scans):
+    study(tmp_path, has_masks=True)
+    scans(tmp_path, [f"{{}}/new{number}.png" for number in range(further_scans)], has_masks=True)
+    (tmp_path / "patients.csv").write_text(as_text([HEADER, *ROWS]), "utf-8")
+    assert cases(tmp_path, has_masks=True).keys() == EXPECTED.keys()
+
+
+def test_an_opt_out_counts_if_each_patient_has_a_table(tmp_path):
+    study(tmp_path, has_masks=True)
+    for first in range(0, len(ROWS), 3):
+        (tmp_path / f"export{first}.csv").write_text(as_text([HEADER, *ROWS[first : first + 3]]), "utf-8")
+    assert cases(tmp_path, has_masks=True).keys() == EXPECTED.keys()

@@ -10,10 +10,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from io import BufferedIOBase
 from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
 from fedward_imaging.datasets.splits.lists.wording import plain_split_of, split_of
 from fedward_imaging.datasets.splits.split_names import split_named
@@ -31,6 +33,7 @@ from fedward_protocol.parsing.rows import (
     read_rows,
 )
 from fedward_protocol.parsing.text import readable_text
+from fedward_protocol.reasons import Reason
 from fedward_protocol.spreadsheets import plain_cell
 
 Cells = Sequence[str]
@@ -59,6 +62,7 @@ OTHER_ENDINGS = (
 
 _MAX_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
+_SPLIT_WORD = re.compile(rb"([Tt]rain|[Tt]est|TRAIN|TEST|[Vv]alidation)(ing)?(?![A-Za-z0-9])(?<!latest)")
 _BULLET = re.compile(r"^\s*([-*•]+|\d+[.)]\s)")
 _FILE_ENDING = re.compile(r"\.[A-Za-z]\w+\W?$")
 _KEY = re.compile(r"""(?:^([ \t-]*)|[{,][ \t]*)["']?(\w[\w -]{0,40}?)["']?[ \t]*(?::(?![\\/])|=)""", re.MULTILINE)
@@ -66,6 +70,13 @@ _KEY = re.compile(r"""(?:^([ \t-]*)|[{,][ \t]*)["']?(\w[\w -]{0,40}?)["']?[ \t]*
 
 class UnreadableError(Exception):
     """A file is damaged, too large, or in a format that is not read."""
+
+
+class _TooLargeError(UnreadableError):
+    """A file has more than `limit` bytes."""
+
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,21 +114,26 @@ def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
 
     Raises:
         UnreadableError: the file cannot be read.
+        RefusedError: MALFORMED if it is too large to read, and may hold a split.
     """
     ending = format_of(path)
     try:
         if ending == ".xlsx":
             return _in_workbook(path)
-        if ending in _PICKLES:
-            # Latin-1 keeps every byte, and lets the clue be searched for as in any text.
-            text = _content(path).decode("latin-1")
-        else:
-            text = read_plain_text(path)
+        content = _content(path)
+        text = readable_text(content)
         if clue and not clue.search(text.lower()):
             return []
         if ending in _PICKLES:
-            return list(_in_document(read_pickled_lists(text.encode("latin-1"))))
+            return list(_in_document(read_pickled_lists(content)))
         return _in_text(text, ending)
+    except _TooLargeError as error:
+        # A plain table's header has already shown whether it matters.
+        if path.suffix.lower() not in _TABLES and _may_hold_split(path):
+            cause = f"is larger than the limit of {error.limit >> 20} MiB, and may hold a split"
+            remedy = "move it out of the dataset, and write any split into split.json"
+            raise ExplainedError(Reason.MALFORMED, f"a list {cause}", f"{path.name} {cause}", remedy) from None
+        raise
     except (WorkbookError, ValueError, RecursionError) as error:
         raise UnreadableError from error
 
@@ -162,20 +178,39 @@ def _content(path: Path) -> bytes:
         raise UnreadableError
     limit = _MAX_PICKLED_BYTES if ending in _PICKLES else MAX_TABLE_BYTES
     try:
-        if not path.is_file() or path.stat().st_size > limit:
+        if not path.is_file():
             raise UnreadableError
-        with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
+        with _open(path) as file:
             content = file.read(_FIRST_BYTES)
             if not ending and b"\0" in content:
                 # DICOM files often have no ending.
                 raise UnreadableError
+            if path.stat().st_size > limit:
+                raise _TooLargeError(limit)
             content += file.read(limit)
     except (OSError, EOFError, zlib.error) as error:
         raise UnreadableError from error
     if len(content) > limit:
         # A compressed file shows its size only now.
-        raise UnreadableError
+        raise _TooLargeError(limit)
     return content
+
+
+def _open(path: Path) -> BufferedIOBase:
+    return gzip.open(path) if path.suffix == ".gz" else path.open("rb")
+
+
+def _may_hold_split(path: Path) -> bool:
+    """Return whether a file that is too large to parse has a word such as "test" in its name or its first 128 MiB."""
+    if plain_split_of(title_of(path)):
+        return True
+    try:
+        with _open(path) as file:
+            start = file.read(MAX_TABLE_BYTES)
+    except (OSError, EOFError, zlib.error) as error:
+        raise UnreadableError from error
+    # Without its zeros, UTF-16 has the same words.
+    return _SPLIT_WORD.search(start.replace(b"\0", b"")) is not None
 
 
 def _in_workbook(path: Path) -> list[Block]:

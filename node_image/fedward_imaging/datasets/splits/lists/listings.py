@@ -37,6 +37,7 @@ _FIRST_ROWS = 30
 _MAX_WORDS = 200
 """A column with more different cells holds no split, unless its heading says so."""
 _MAX_FOLDS = 20
+"""A column with more numbers holds no folds, so "validationFold" is then refused."""
 
 
 @dataclass(frozen=True, slots=True)

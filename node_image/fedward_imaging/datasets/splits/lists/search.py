@@ -254,6 +254,8 @@ class _Search:
         return not any(map(columns.is_identifier, first.header))
 
     def _is_among_chosen_folds(self, source: Source, found: Sequence[Source]) -> bool:
+        if self._description.fold is None:
+            return False
         numbers: set[int] = set()
         for other in found:
             if other.family == source.family:
