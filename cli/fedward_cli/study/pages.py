@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.permissions import create_private
 from fedward_cli.report.rendering import render
 from fedward_cli.study.first_sheet import DISCLAIMER
 from fedward_cli.study.review import Review, Row
@@ -96,6 +97,8 @@ def write_code(review: Review, folder: Path) -> None:
     for name in review.code:
         if "\0" in name or not (folder / name).resolve().is_relative_to(folder.resolve()):
             raise InputError(f"the job's file {plain(name)} leads out of its folder; decline the job")
+    if review.code:
+        create_private(folder)
     for name, text in review.code.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_bytes(text.encode())

@@ -157,6 +157,7 @@ def test_foreign_code_is_the_gravest_warning_and_is_written_out(tmp_path):
     found = review(subject(plan_for(model=script(**{"nets.unet.py": "pass\n"}))))
     assert found.warnings[0].startswith("Custom code")
     write_code(found, tmp_path / "code")
+    assert (tmp_path / "code").stat().st_mode & 0o777 == 0o700
     assert (tmp_path / "code/nets/unet.py").read_text() == "pass\n"
     with pytest.raises(InputError, match="leads out"):
         write_code(replace(found, code={"../escaped": ""}), tmp_path / "other")
