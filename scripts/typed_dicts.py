@@ -7,7 +7,7 @@ from fedward_operator.api.schemas import Schema
 
 NESTED = {
     *("AggregatorAddress", "Gpu", "JobReference", "Resources", "RoundsSpec"),
-    *("DiskInStatus", "SiteEstimateInStatus"),
+    *("DiskInStatus", "SiteEstimateInStatus", "StartingTerms"),
     *("Approval", "ChoiceInStatus", "Condition", "DataWarningInStatus", "DurationInStatus", "InspectedDataset"),
     *("LabelCheckInStatus", "ModelInStatus", "RepeatedRound", "Requeued", "SiteInJob", "StudyApproval"),
     "SiteOutlook",

@@ -25,6 +25,7 @@ from fedward_cli.local.plan import create_first_model
 from fedward_cli.local.processes import check_trainer_installed
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import ModelSource, PodTemplate, Resources, SiteJobSpec
+from fedward_operator.api.job.site_job import StartingTerms
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.api.policy_status import InspectedDataset
 from fedward_operator.api.statuses import conditions_of, status_of_policy, status_of_site_job
@@ -33,6 +34,7 @@ from fedward_operator.hub.masking import Unmasked
 from fedward_operator.manifests import Manifest
 from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest
+from fedward_operator.site.starting_terms import with_summarised_terms
 from fedward_operator.site.studies import outlasts_its_job
 from fedward_operator.site.study_terms import study_digest
 from fedward_operator.site.terms import find_refusal
@@ -120,6 +122,8 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
     policy, inspected, isolated = _read_policy(namespace, spec.dataset, run)
     admitted = conditions.find(conditions_of(found), "Admitted") or {}
     job = view_site_job(cast(SiteJobDict, found))
+    if policy and (terms := job.status.get("startingTerms")):
+        policy = with_summarised_terms(policy, StartingTerms.model_validate(terms), spec.pod_template)
     is_rejected = admitted.get("status") == "False" and find_refusal(job) is None
     others = list(_others_on_dataset(found, run))
     spent, ledger_doubt = _read_spent(namespace, spec.dataset, policy)

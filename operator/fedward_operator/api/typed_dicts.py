@@ -269,6 +269,7 @@ class SiteJobStatusDict(TypedDict, total=False):
     heldOutChangedSince: str
     acceptedNetworkPolicies: list[str]
     offeredUntil: str
+    startingTerms: StartingTermsDict
     startedAt: str
     progress: str
     expectedEnd: str
@@ -300,6 +301,13 @@ class RequeuedDict(TypedDict, total=False):
     reason: str
     time: str
     behind: str
+
+
+@final
+class StartingTermsDict(TypedDict, total=False):
+    approval: str
+    minCases: int
+    noisyScores: bool
 
 
 @final

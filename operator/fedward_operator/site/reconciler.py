@@ -21,6 +21,7 @@ from fedward_operator.api.typed_dicts import (
     DiskInStatusDict,
     InspectedDatasetDict,
     SiteJobStatusDict,
+    StartingTermsDict,
     StudyApprovalDict,
 )
 from fedward_operator.conditions import StatusWriter
@@ -55,7 +56,7 @@ from fedward_operator.site.kept_studies import KeptStudies
 from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
 from fedward_operator.site.retention import find_expiry, kept_until
-from fedward_operator.site.starting_terms import under_starting_terms
+from fedward_operator.site.starting_terms import summarise_terms, under_starting_terms
 from fedward_operator.site.status import build_status
 from fedward_operator.site.terms import find_refusal, offered_until
 from fedward_operator.site.views import OwnedView, SiteJobView
@@ -126,7 +127,7 @@ class SiteJobReconciler:
         spec = SiteJobSpec.model_validate(job.spec)
         if policy and (terms := self._starting_terms(job)):
             (stored,) = self._caches.policies.values()
-            policy = under_starting_terms(policy, terms, stored.defaulted, spec.pod_template.tolerations)
+            policy = under_starting_terms(policy, terms, stored.defaulted, spec.pod_template)
         about = {"namespace": self._settings.namespace, "name": job.name, "uid": job.uid}
         if job.retry is not None and job.retry != job.status.get("retry") and "conditions" in job.status:
             await self._retry(job, job.retry, about)
@@ -170,6 +171,8 @@ class SiteJobReconciler:
         until = kept_until(job, policy, self._now())
         if until is not None:
             status["offeredUntil"] = conditions.show_time(until)
+        if policy and self._starting_terms(job):
+            status["startingTerms"] = cast(StartingTermsDict, summarise_terms(policy, spec.dataset).as_stored())
         status.update(self._disk_status(job, seen, decision.stage, policy))
         # All sites of a job wait for this one's admission, so a change of it is written without delay.
         has_admission_changed = _is_admitted(status) != _is_admitted(job.status)

@@ -5,9 +5,10 @@ Those releases allowed what a policy left out. The job's token records the terms
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 
-from fedward_operator.api.job import Toleration
+from fedward_operator.api.job import PodTemplate
+from fedward_operator.api.job.site_job import StartingTerms
 from fedward_operator.api.policy import Privacy, SitePolicySpec
 from fedward_protocol.job_token import TokenSubject
 
@@ -24,14 +25,14 @@ class _PrivacyWithExactScores(Privacy):
 
 
 def under_starting_terms(
-    policy: SitePolicySpec, token: TokenSubject, defaulted: Collection[str], tolerations: Sequence[Toleration] = ()
+    policy: SitePolicySpec, token: TokenSubject, defaulted: Collection[str], pod: PodTemplate | None = None
 ) -> SitePolicySpec:
     """Return the policy for one job, without the defaults that are stricter than the terms of the job's start.
 
     Args:
         token: The job's last token.
         defaulted: Those of `APPROVAL` and `MIN_CASES` that the hospital has not written itself.
-        tolerations: What the job requests.
+        pod: What the job requests for its trainer's pod.
     """
     privacy = policy.privacy
     # An edit with kubectl changes the value, but not the chart's list.
@@ -43,6 +44,33 @@ def under_starting_terms(
     changes: dict[str, object] = {"privacy": privacy}
     if APPROVAL in defaulted and token.approval is None:
         changes["approval"] = "automatic"
+    policy = policy.model_copy(update=changes)
+    return _granting(policy, pod) if pod else policy
+
+
+def _granting(policy: SitePolicySpec, pod: PodTemplate) -> SitePolicySpec:
+    """Return the policy with a job's requests in place of the lists that the hospital has left out."""
+    changes: dict[str, object] = {}
     if policy.allowed_tolerations is None:
-        changes["allowed_tolerations"] = tuple(tolerations)
+        changes["allowed_tolerations"] = pod.tolerations
+    if policy.allowed_priority_classes is None and pod.priority_class_name:
+        changes["allowed_priority_classes"] = (pod.priority_class_name,)
     return policy.model_copy(update=changes)
+
+
+def summarise_terms(policy: SitePolicySpec, dataset: str) -> StartingTerms:
+    """Return what a job's status shows of a policy from `under_starting_terms`. A reviewer may not read the token."""
+    rules = policy.for_dataset(dataset)
+    return StartingTerms(
+        approval=rules.approval,
+        min_cases=rules.privacy.min_cases,
+        noisy_scores=rules.privacy.needs_noisy_scores,
+    )
+
+
+def with_summarised_terms(rules: SitePolicySpec, terms: StartingTerms, pod: PodTemplate) -> SitePolicySpec:
+    """Return the policy for a job's dataset as it applies to the job, whose status has these `terms`."""
+    privacy = rules.privacy.model_copy(update={"min_cases": terms.min_cases})
+    if not terms.noisy_scores:
+        privacy = _PrivacyWithExactScores.model_validate(dict(privacy))
+    return _granting(rules.model_copy(update={"approval": terms.approval, "privacy": privacy}), pod)

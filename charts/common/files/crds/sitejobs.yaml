@@ -346,6 +346,27 @@ spec:
                 type: string
                 description: End of the dataset's last day, which still applies if the dataset leaves the policy
                 pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+              startingTerms:
+                type: object
+                description: Set for a job that started before 0.13; stays at the hospital
+                required:
+                - approval
+                - minCases
+                - noisyScores
+                properties:
+                  approval:
+                    type: string
+                    description: Whether the job needs a person's approval
+                    enum:
+                    - automatic
+                    - manual
+                  minCases:
+                    type: integer
+                    description: Replaces the policy's privacy.minCases
+                    minimum: 0
+                  noisyScores:
+                    type: boolean
+                    description: Whether a patientBudget keeps its exact scores at the hospital
               startedAt:
                 type: string
                 description: When this attempt's trainer was created

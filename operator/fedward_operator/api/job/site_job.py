@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -85,6 +85,14 @@ class DiskInStatus(Resource):
     shortage: Sentence | None = Field(None, description="Cause and remedy, if the training scans may not fit")
 
 
+class StartingTerms(Resource):
+    """The rules in force for a job that started before the policy's defaults became stricter."""
+
+    approval: Literal["automatic", "manual"] = Field(description="Whether the job needs a person's approval")
+    min_cases: int = Field(ge=0, description="Replaces the policy's privacy.minCases")
+    noisy_scores: bool = Field(description="Whether a patientBudget keeps its exact scores at the hospital")
+
+
 class SiteJobStatus(migrations.SiteJobStatusFields):
     """The site's decision, and the state of its trainer."""
 
@@ -108,6 +116,9 @@ class SiteJobStatus(migrations.SiteJobStatusFields):
     )
     offered_until: Timestamp | None = Field(
         None, description="End of the dataset's last day, which still applies if the dataset leaves the policy"
+    )
+    starting_terms: StartingTerms | None = Field(
+        None, description="Set for a job that started before 0.13; stays at the hospital"
     )
     started_at: Timestamp | None = Field(None, description="When this attempt's trainer was created")
     progress: str | None = Field(None, max_length=32, description="Current and total rounds, up to 30 s late: 7/30")

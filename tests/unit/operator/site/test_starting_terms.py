@@ -7,6 +7,9 @@ import pytest
 from tests.unit.operator.site.conftest import Api, bare_policy, plan_for, policy, resource, site_job, stored
 from tests.unit.operator.site.observed_jobs import reconciler
 
+from fedward_cli.study.pages import as_text
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import of_site_job
 from fedward_operator import naming
 from fedward_protocol.plan import DifferentialPrivacy, Training
 
@@ -131,3 +134,35 @@ async def test_a_job_that_was_admitted_but_never_started_is_new(caches):
     hospital.job = site_job()
 
     assert await hospital.verdict(bare_policy(approval="automatic")) == "ProtectionNotChosen"
+
+
+@pytest.mark.parametrize(("written", "granted"), [({}, "research"), ({"allowedPriorityClasses": []}, None)])
+async def test_a_restarted_trainer_keeps_its_priority_unless_the_hospital_lists_others(caches, written, granted):
+    hospital = Hospital(caches, site_job(podTemplate={"priorityClassName": "research"}), policy())
+    await hospital.start_before_0_13()
+    for trainer in caches.trainers.of("brain"):
+        caches.trainers.drop((trainer.namespace, trainer.name))
+
+    await hospital.verdict(bare_policy(privacy=EXACT, **written))
+
+    _, restarted = (manifest for _, kind, manifest in hospital.api.writes if kind == "Job")
+    assert restarted["spec"]["template"]["spec"].get("priorityClassName") == granted
+
+
+async def test_its_review_promises_no_more_than_its_terms(caches, monkeypatch, tmp_path):
+    monkeypatch.setenv("PATH", str(tmp_path))  # the question about spent budgets must reach no cluster
+    hospital = Hospital(caches, PRIVATE, policy())
+    await hospital.start_before_0_13(**BUDGET)
+    rules = bare_policy(privacy=BUDGET)
+    await hospital.verdict(rules)
+    await hospital.reconcile()  # the status is written after a delay
+
+    def kubectl(arguments, given=None):
+        return json.dumps({"items": [resource("policy", rules)] if "sitepolicies.fedward.io" in arguments else []})
+
+    def page(status):
+        return " ".join(as_text(review(of_site_job(resource("brain", PRIVATE) | {"status": status}, kubectl))).split())
+
+    released = ("a single patient's score can be sent", "Scores on your validation patients")
+    assert [text in page(hospital.status) for text in released] == [True, True]
+    assert [text in page({}) for text in released] == [False, False]
