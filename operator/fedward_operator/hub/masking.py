@@ -32,7 +32,6 @@ class Unmasked(StrEnum):
     SPARSE_UPDATES = "SparseUpdates"
     SMALL_QUORUM = "SmallQuorum"
     OLD_SITE = "OldSite"
-    UNKNOWN_SITE = "UnknownSite"
     NO_COMMON_TIME = "NoCommonTime"
 
     @property
@@ -55,7 +54,6 @@ _CAUSES = {
     Unmasked.SPARSE_UPDATES: "the job's filters make the updates sparse, and a sum of those shows single sites' values",
     Unmasked.SMALL_QUORUM: "the job's quorum is too small; masking needs at least three sites, and more than half",
     Unmasked.OLD_SITE: "a site runs version 0.12",
-    Unmasked.UNKNOWN_SITE: "a site had not reported its version when the job was planned",
     Unmasked.NO_COMMON_TIME: "the sites' schedules never overlap, and masking needs them connected at the same time",
 }
 
@@ -73,6 +71,16 @@ class Trainers:
     schedules: tuple[Schedule, ...] = ()
     are_own_folders: bool = False
 
+    @property
+    def has_old_site(self) -> bool:
+        """Whether a site is known to run 0.12.
+
+        One that is still being installed must not cost all others their masks. If it turns out to be old, the
+        aggregator refuses it.
+        """
+        obstacle = self.capabilities.obstacle_to(Capability.EXACT_MASKING)
+        return obstacle is not None and obstacle.is_certain
+
 
 CURRENT_TRAINERS = Trainers()
 """Hospitals of this release that may always train."""
@@ -86,7 +94,6 @@ def why_unmasked(spec: FederatedJobSpec, sites: Collection[str], trainers: Train
         return None
     private = spec.training.differential_privacy
     needs_masks = private is not None and private.shared_noise is not None
-    obstacle = trainers.capabilities.obstacle_to(Capability.EXACT_MASKING)
     applies = {
         Unmasked.TURNED_OFF: rule.turns_masking_off,
         Unmasked.OWN_FOLDERS: trainers.are_own_folders and not needs_masks,
@@ -95,8 +102,7 @@ def why_unmasked(spec: FederatedJobSpec, sites: Collection[str], trainers: Train
         Unmasked.ROBUST_RULE: not rule.needs_only_the_sum,
         Unmasked.SPARSE_UPDATES: any(map(_is_sparse, spec.privacy.filters)),
         Unmasked.SMALL_QUORUM: quorum_of(spec.rounds, nsites) < secure_quorum(nsites),
-        Unmasked.OLD_SITE: obstacle is not None and obstacle.is_certain,
-        Unmasked.UNKNOWN_SITE: obstacle is not None,
+        Unmasked.OLD_SITE: trainers.has_old_site,
         # All sites count, and not only a quorum: the others would be left out of every round.
         Unmasked.NO_COMMON_TIME: not have_common_time(trainers.schedules),
     }
@@ -114,7 +120,7 @@ def aggregation_of(spec: FederatedJobSpec, sites: Collection[str], trainers: Tra
 
 def without_default_cap(training: Training, rule: Aggregation, trainers: Trainers) -> Training:
     """Return the `training` section of a plan in which masks change no site's weight, if all sites allow that."""
-    if rule.is_secure and training.weight_cap is None and Capability.EXACT_MASKING in trainers.capabilities:
+    if rule.is_secure and training.weight_cap is None and not trainers.has_old_site:
         return training.model_copy(update={"weight_cap": NO_WEIGHT_CAP})
     return training
 

@@ -42,6 +42,8 @@ def open_during(*windows):
         {},
         SCRIPT,
         {"nsites": 128},
+        {"trainers": of_versions("0.13.0", "")},
+        {"trainers": of_versions("0.13.0", ""), "aggregation": {"secure": True}},
         {"nsites": 5, "rounds": {"quorum": 3}},
         {"nsites": 4, "rounds": {"quorum": 1, "minSites": 3}},
         {"aggregation": {"algorithm": "FedAdam", "weightExponent": 0.5}},
@@ -70,7 +72,6 @@ def test_a_job_that_says_nothing_is_masked_without_a_cap(arguments):
         ({"aggregation": {"algorithm": "NormClippedMean", "maxNorm": 1}}, Unmasked.ROBUST_RULE),
         ({"privacy": {"filters": [PERCENTILE]}}, Unmasked.SPARSE_UPDATES),
         ({"trainers": of_versions("0.13.0", "0.12.0", "")}, Unmasked.OLD_SITE),
-        ({"trainers": of_versions("0.13.0", "")}, Unmasked.UNKNOWN_SITE),
         ({"trainers": Trainers(are_own_folders=True)}, Unmasked.OWN_FOLDERS),
         ({"trainers": open_during(("UTC", "19:00", "07:00"), ("UTC", "07:00", "19:00"))}, Unmasked.NO_COMMON_TIME),
         # Each pair overlaps, but never all three.
@@ -106,9 +107,8 @@ def test_masking_changes_no_setting_of_the_user():
     assert masked.model_copy(update={"aggregation": plain.aggregation}) == plain
 
 
-@pytest.mark.parametrize("version", ["0.12.0", ""])
-def test_a_job_that_insists_on_masks_has_the_cap_that_an_older_site_applies(version):
-    plan, cause = planned(trainers=of_versions("0.13.0", version), aggregation={"secure": True})
+def test_a_job_that_insists_on_masks_has_the_cap_that_an_older_site_applies():
+    plan, cause = planned(trainers=of_versions("0.13.0", "0.12.0"), aggregation={"secure": True})
 
     assert (plan.aggregation.is_secure, plan.training.weight_cap, plan.weight_cap, cause) == (True, None, 1024, None)
 
