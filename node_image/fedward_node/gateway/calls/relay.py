@@ -468,4 +468,4 @@ class Session:
 
     async def _audit_weight(self, round_number: int) -> None:
         if receivers := self._masking.receivers_of_weight(self._token, round_number):
-            await self._audit.write("weight", self._token, round=round_number, summed_by=receivers)
+            await self._audit.write("weight", self._token, round=round_number, summed_by=[*receivers])
