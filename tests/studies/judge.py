@@ -20,10 +20,12 @@ CAUSES = {
     "partial": r"The cause may be partial sharing|learn little, because filtering with percentile",
     "fedadam": r"FedAdam moved it by|The cause may be .*steps of FedAdam",
     "clipping": r"NormClippedMean moved it by|The cause may be .*steps of NormClippedMean",
+    "departure": r"scored better at .*, but lacks this site",
 }
 """The user's settings that may cost a model its quality, each with the pattern of a warning that names it as the cause.
 
-Nothing that hospitals and their patients do is such an excuse.
+Nothing about the hospitals' patients is such an excuse. A job goes on after a departure only if the user has lowered
+`rounds.quorum`, and that may cost only the rounds that the departure keeps from becoming final.
 """
 _BLAMING = {*Cause, *NoticeCode, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"}
 _TINY_CLASS = 10

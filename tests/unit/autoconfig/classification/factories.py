@@ -3,6 +3,7 @@
 from tests.unit.autoconfig.factories import channel, job_spec, named, site
 
 from fedward_autoconfig.small_sites import SiteSize
+from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import configured, resolve
 
@@ -23,4 +24,6 @@ def plan_for(*sites, has_gpu=False, data=None, min_cases=None, versions=(), **gi
     job, _ = configured(
         FederatedJob.model_validate(document), named(sites), has_gpu=has_gpu, sizes=sizes, versions=versions
     )
-    return resolve(job, {name: {} for name in named(sites)}, None, "example.org")
+    return resolve(
+        job, {name: {} for name in named(sites)}, None, "example.org", capabilities=Capabilities.of_sites(versions)
+    )
