@@ -48,7 +48,7 @@ def refuse_misreadings(folder: Folder, cases: _Cases, patients: _Patients, selec
 def refuse_unclear_cells(folder: Folder, patients: _Patients, selection: Selection) -> None:
     """Check the columns to predict. `patients` has the patient of each case that may be used, by the case's name.
 
-    Without a job, a column that no job has to use does not stop the dataset.
+    Without a job, only a dataset's single column stops it. Several may be one for each class, marked with an x.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN.
@@ -57,9 +57,7 @@ def refuse_unclear_cells(folder: Folder, patients: _Patients, selection: Selecti
     for notice in folder.notices:
         if notice.misread_targets and len({patients[name] for name in notice.cases if name in patients}) > 1:
             notices.append(notice)
-    misread = {target for each in notices for target in each.misread_targets}
-    are_chosen = bool(selection.targets or folder.declared_targets)
-    if not misread or not (are_chosen or misread >= set(folder.targets)):
+    if not notices or not (selection.targets or len(folder.targets) == 1):
         return
     cause = "a table of labels has -1 or blank cells whose meaning is not declared"
     remedy = 'declare it under "cellValues" in dataset.json'

@@ -217,6 +217,11 @@ def test_cells_with_a_safe_reading_are_read(tmp_path, cells, used):
     assert len(read(table(tmp_path, edema=cells), targets={"edema": ()})) == used
 
 
+def test_a_column_for_each_class_may_have_blanks(tmp_path):
+    table(tmp_path, melanoma=["x", ""] * 3, naevus=["", "x"] * 3)
+    assert len(read(tmp_path)) == len(read(tmp_path, targets={"diagnosis": ("melanoma", "naevus")})) == 6
+
+
 def test_an_unclear_column_stops_only_the_jobs_that_predict_it(tmp_path):
     table(tmp_path, diagnosis=["benign", "malignant"] * 6, smoker=["0", "1", "-1"] * 4)
 
