@@ -111,9 +111,9 @@ def _check_patient_pattern(current: Job) -> None:
         return
     # A program also runs without the libraries that read scans, and then does not use the pattern.
     with suppress(ModuleNotFoundError):
-        from fedward_imaging.datasets.splits.patients import match_given
+        from fedward_imaging.programs.cases import check_pattern
 
-        match_given(pattern, "")
+        check_pattern(pattern)
 
 
 def _first_header(model: Model, first: Arrays, current: Job, unexchanged: UnexchangedTensors) -> dict[str, str]:

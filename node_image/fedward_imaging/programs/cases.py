@@ -16,7 +16,7 @@ from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job, repo
 from fedward_imaging.datasets.job_columns import column_of_cases
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.regions import check_labels, region_codes, undrawn_regions
-from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.selection import Selection, check_patient_pattern
 from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.programs.findings import have_no_findings
@@ -39,6 +39,11 @@ class SiteCases:
     set_aside: int
     traits: tuple[str, ...]
     read_column: Callable[[str], dict[str, str]] | None = None
+
+
+def check_pattern(pattern: str) -> None:
+    """Raise a `RefusedError` if `load_cases` could not use this `data.patientPattern`."""
+    check_patient_pattern(Data(dataset="any", patient_pattern=pattern))
 
 
 def load_cases(job: Job) -> SiteCases:

@@ -62,7 +62,7 @@ OTHER_ENDINGS = (
 
 _MAX_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
-_SPLIT_WORD = re.compile(rb"([Tt]rain|[Tt]est|TRAIN|TEST|[Vv]alidation)(ing)?(?![A-Za-z0-9])(?<!latest)")
+_SPLIT_WORD = re.compile(r"([Tt]rain|[Tt]est|TRAIN|TEST|[Vv]alidation)(ing)?(?![A-Za-z0-9])(?<!latest)")
 _BULLET = re.compile(r"^\s*([-*•]+|\d+[.)]\s)")
 _FILE_ENDING = re.compile(r"\.[A-Za-z]\w+\W?$")
 _KEY = re.compile(r"""(?:^([ \t-]*)|[{,][ \t]*)["']?(\w[\w -]{0,40}?)["']?[ \t]*(?::(?![\\/])|=)""", re.MULTILINE)
@@ -209,8 +209,7 @@ def _may_hold_split(path: Path) -> bool:
             start = file.read(MAX_TABLE_BYTES)
     except (OSError, EOFError, zlib.error) as error:
         raise UnreadableError from error
-    # Without its zeros, UTF-16 has the same words.
-    return _SPLIT_WORD.search(start.replace(b"\0", b"")) is not None
+    return _SPLIT_WORD.search(readable_text(start)) is not None
 
 
 def _in_workbook(path: Path) -> list[Block]:
