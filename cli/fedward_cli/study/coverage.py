@@ -14,11 +14,11 @@ from fedward_protocol.privacy.changes import fixed_by_protection
 _VARYING = {"model.network.name": "model architecture", "rounds.count": "number of rounds"}
 
 
-def rows(account: Account, last_day: str, *, has_terms_of_0_9: bool = False) -> list[Row]:
+def rows(account: Account, last_day: str, *, ends_with_job: bool = False) -> list[Row]:
     """Return the (heading, text) rows on what a study's approval covers, what that risks, and how it ends."""
-    deletion = "also ends" if has_terms_of_0_9 else "does NOT end"
+    deletion = "also ends" if ends_with_job else "does NOT end"
     return [
-        ("Covered", " ".join(_covered(account, last_day, has_terms_of_0_9))),
+        ("Covered", " ".join(_covered(account, last_day, ends_with_job))),
         (
             "Asked again",
             "You must approve any other job, such as one with custom code, another cross-validation fold, or one "
@@ -55,12 +55,12 @@ def unlimited_noise(account: Account) -> Iterator[str]:
         )
 
 
-def _covered(account: Account, last_day: str, has_terms_of_0_9: bool) -> Iterator[str]:
+def _covered(account: Account, last_day: str, ends_with_job: bool) -> Iterator[str]:
     fixed = fixed_by_protection(account.plan, account.privacy.required_filters)
     varying = [words for name, words in _VARYING.items() if name not in fixed]
     yield f"Until {last_day}, this research team can start any number of jobs without asking you."
     yield "They must have the same built-in task, study description, dataset, labels, data split and hospitals,"
-    yield "and the same protection." if has_terms_of_0_9 else "and the same or stronger protection."
+    yield "and the same protection." if ends_with_job else "and the same or stronger protection."
     yield f"Their {', '.join([*varying, 'training settings'])} and computing resources may differ."
     yield "All jobs are scored on the same validation and test patients as the first job that reads your data."
     yield "New patients are used only for training." if account.sends_updates else "New patients are not used."

@@ -138,7 +138,7 @@ def _guarantee(subject: Subject, account: Account) -> str:
 def _coverage(subject: Subject, account: Account) -> Sequence[Row]:
     if subject.study_until is None:
         return ()
-    return coverage.rows(account, subject.study_until, has_terms_of_0_9=subject.has_terms_of_0_9)
+    return coverage.rows(account, subject.study_until, ends_with_job=subject.ends_with_job)
 
 
 def _purpose(account: Account) -> str:

@@ -68,7 +68,7 @@ class Subject:
         study_digest: The digest of the terms of the job's study; None for a job file.
         study_until: The last day of the approval, if the review is of the job's whole study.
         split: The number of patients in each split, if the data are on this machine and have been split.
-        has_terms_of_0_9: That approval was given on the sheet of version 0.9.
+        ends_with_job: That approval was given on a sheet by which it ends when this job is deleted.
         has_held_out_changed: The gateway has found that the job's held-out patients differ from its study's.
         earlier_cohorts: The counts of the jobs that have read these patients; None if the gateway cannot be asked.
         other_plans: The plans of the other jobs on this dataset that are approved or have started.
@@ -98,7 +98,7 @@ class Subject:
     study_digest: str | None = None
     study_until: str | None = None
     split: SplitSizes | None = None
-    has_terms_of_0_9: bool = False
+    ends_with_job: bool = False
     has_held_out_changed: bool = False
     earlier_cohorts: tuple[CohortCounts, ...] | None = None
     other_plans: tuple[Plan, ...] = ()
@@ -148,7 +148,7 @@ def of_site_job(found: Manifest, run: Kubectl = kubectl) -> Subject:
         last_day=last_day_of(found),
         study_digest=study_digest(job),
         study_until=(job.status.get("approvedStudy") or {}).get("until"),
-        has_terms_of_0_9="approvedStudy" in job.status and not outlasts_its_job(job),
+        ends_with_job="approvedStudy" in job.status and not outlasts_its_job(job),
         has_held_out_changed="heldOutChangedSince" in job.status,
         earlier_cohorts=_read_cohorts(namespace, spec.dataset, policy) if spent else None,
         other_plans=tuple(_plans_of_admitted(others)),
@@ -169,7 +169,7 @@ def as_study(subject: Subject) -> Subject:
         raise InputError(f"--study: all jobs on {dataset} start without approval; set approval: manual in the policy")
     if subject.last_day is None or subject.last_day < datetime.now(UTC).date().isoformat():
         raise InputError(f"--study: a study needs a last day that lies ahead; set until for {dataset} in the policy")
-    return replace(subject, study_until=subject.last_day, has_terms_of_0_9=False)
+    return replace(subject, study_until=subject.last_day, ends_with_job=False)
 
 
 def at_hospital(name: str, namespace: str | None) -> Subject:
