@@ -5,14 +5,15 @@ from __future__ import annotations
 import mmap
 import shutil
 import warnings
-from collections.abc import Sequence
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
-from fedward_protocol.tensors import Values
+from fedward.models import leading_bytes
 
 _FOLDER = "fedward-checkpoints"
 _HOLDS_WEIGHTS = "holds-weights"
-_SOUGHT_TENSORS = 3
+_SOUGHT_TENSORS = 8
 _SOUGHT_VALUES = 16
 SCHEDULE_FOLLOWS_JOB = "schedule-follows-job"
 """The name of an empty file in the state folder of a program whose schedule adapts to added rounds."""
@@ -63,17 +64,20 @@ class Checkpoints:
         for old in self._earlier()[:-1]:
             _delete(old)
 
-    def note_weights(self, trained: Sequence[Values]) -> None:
+    def note_weights(self, trained: Mapping[str, Any]) -> None:
         """Record whether the draft holds the model's `trained` tensors, and not just an optimiser or a schedule.
 
         It is searched for their bytes, which PyTorch, safetensors, NumPy and HDF5 store as they are. Compressed or
         converted values are not found.
         """
         # The values of a bias have the same order in every memory format.
-        simplest = sorted(trained, key=lambda values: (values.ndim, -values.size))[:_SOUGHT_TENSORS]
-        samples = [values.ravel()[:_SOUGHT_VALUES].tobytes() for values in simplest]
-        files = (path for path in (self.draft, *self.draft.rglob("*")) if path.is_file() and path.stat().st_size)
-        if any(_contains(file, samples) for file in files):
+        names = sorted(name for name in trained if trained[name].ndim == 1) or sorted(trained)
+        sought = names[:: 1 + len(names) // _SOUGHT_TENSORS]
+        samples = [leading_bytes(trained[name], _SOUGHT_VALUES) for name in sought]
+        samples = [sample for sample in samples if any(sample)]  # an optimiser's state has zeros too
+        files = [path for path in (self.draft, *self.draft.rglob("*")) if path.is_file() and path.stat().st_size]
+        # One match proves nothing: a scalar can occur by chance, and a control variate is saved on purpose.
+        if samples and all(any(_contains(file, sample) for file in files) for sample in samples):
             (self._folder / _HOLDS_WEIGHTS).touch()
 
     def may_restore_weights(self) -> bool:
@@ -84,10 +88,9 @@ class Checkpoints:
         return sorted(path for path in self._folder.glob("round-*") if path < self._kept)
 
 
-def _contains(file: Path, samples: Sequence[bytes]) -> bool:
+def _contains(file: Path, sample: bytes) -> bool:
     with file.open("rb") as opened, mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as content:
-        # An optimiser's state has zeros too.
-        return any(content.find(sample) >= 0 for sample in samples if any(sample))
+        return content.find(sample) >= 0
 
 
 def _delete(path: Path) -> None:

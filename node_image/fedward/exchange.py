@@ -33,7 +33,7 @@ from fedward.models import (
 from fedward.submissions import REPEATED_REMEDY, Submissions
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.files import FileDigest, digest_file, refusing_when_full
-from fedward_protocol.normalisation import local_tensors, with_valid_variances
+from fedward_protocol.normalisation import is_statistic, local_tensors, with_valid_variances
 from fedward_protocol.plan import Encoding
 from fedward_protocol.plan import Model as ModelSettings
 from fedward_protocol.reasons import Reason, RefusedError
@@ -125,19 +125,30 @@ class Exchange:
             remedy = "keep a site's own values outside the model, or in a buffer with persistent=False"
             raise RefusedError(Reason.TRAINING_FAILED, detail, remedy)
 
+    def constants_among(self, buffers: Arrays) -> Arrays:
+        """Return the buffers that have the received values. Any others may be drawn anew for each copy of a network."""
+        received = self._received()
+        own = named_like(buffers, received)
+        return {name: own[name] for name in own.keys() & received.keys() if np.array_equal(own[name], received[name])}
+
     def expect_reload(self, checkpoints: Checkpoints) -> None:
         """Note that the program may resume from a checkpoint, which can replace the weights that it has loaded."""
-        self._checkpoints = checkpoints
+        if not self._trained_tensors():  # after training, it opens a checkpoint only to save
+            self._checkpoints = checkpoints
 
     def inspect_checkpoint(self) -> None:
         """Find out whether the program has saved its weights, unless it loads the global ones after resuming anyway."""
-        if self._checkpoints is None or self._loaded is None:
-            return
+        if self._checkpoints is not None:
+            self._checkpoints.note_weights(self._trained_tensors())
+
+    def _trained_tensors(self) -> dict[str, Any]:
+        """Return the shared weights that have changed since `load`."""
+        if self._loaded is None:
+            return {}
         received = self._received()
-        trained = arrays_since(self._loaded, received)
-        shared = (name for name in trained.keys() & received.keys() if not self._stays_local(name))
-        changed = [name for name in sorted(shared) if not np.array_equal(trained[name], received[name])]
-        self._checkpoints.note_weights([trained[name] for name in changed])
+        now = arrays_since(self._loaded, received)
+        shared = (name for name in now.keys() & received.keys() if not (self._stays_local(name) or is_statistic(name)))
+        return part_of(self._loaded, [name for name in shared if not np.array_equal(now[name], received[name])])
 
     def check_training(self) -> None:
         """Refuse a program that may have trained from its own weights, or has ignored the job's proximal term."""

@@ -77,6 +77,15 @@ def _as_array(tensor: Any) -> NDArray[np.float32]:
     return np.asarray(tensor.detach().cpu().float() if hasattr(tensor, "detach") else tensor, np.float32)
 
 
+def leading_bytes(tensor: Any, count: int) -> bytes:
+    """Return the first `count` values of a tensor as a file stores them, in the tensor's own element type."""
+    if not hasattr(tensor, "detach"):
+        return np.ravel(tensor)[:count].tobytes()
+    import torch
+
+    return bytes(tensor.detach().flatten()[:count].contiguous().view(torch.uint8).tolist())
+
+
 def arrays_since(model: Model, loaded: Arrays) -> Arrays:
     """Return a model's arrays under the names of the weights that were `loaded` into it.
 

@@ -16,7 +16,7 @@ from typing import Any, Protocol, TypeAlias
 from fedward.checkpoints import Checkpoints
 from fedward.exchange import Exchange
 from fedward.job_file import Job
-from fedward.models import Arrays, Model
+from fedward.models import Arrays, Model, unwrapped
 from fedward.scores import Scores
 from fedward.splits import is_external
 from fedward_protocol.plan import MOST_METRICS, Plan, metric_name
@@ -103,9 +103,13 @@ class Task:
             RefusedError: the model's tensors are not the federation's, this site's own values are lost, or the
                 program has set a buffer since `connect`.
         """
-        if self._federation._buffers:
-            self._exchange.check_buffers(model, self._federation._buffers)
-            self._federation._buffers = {}
+        at_connect = self._federation._buffers
+        # DistributedDataParallel replaces the buffers of the other processes by those of the first.
+        if at_connect and self._federation._is_main:
+            if unwrapped(model) is not unwrapped(self._federation._model):
+                at_connect = self._exchange.constants_among(at_connect)
+            self._exchange.check_buffers(model, at_connect)
+        self._federation._buffers = {}
         self._exchange.load(model)
 
     @contextmanager
@@ -118,7 +122,7 @@ class Task:
         checkpoints = Checkpoints(self._job.state, self.round)
         if self._federation._is_main:
             checkpoints.discard()
-        self._exchange.expect_reload(checkpoints)
+            self._exchange.expect_reload(checkpoints)
         yield checkpoints.previous(), checkpoints.draft
         if self._federation._is_main and self.trains:
             self._exchange.inspect_checkpoint()

@@ -1,6 +1,7 @@
 """The mistakes that `submit` catches, in a program that runs alone."""
 
 import re
+from contextlib import nullcontext
 
 import numpy as np
 import pytest
@@ -77,9 +78,9 @@ def test_a_part_can_be_compiled_before_or_after_connecting(first, later):
     assert model[later] == 7
 
 
-def train_with_checkpoints(saved, *, loads_again):
+def train_with_checkpoints(saved, *, loads_again, dtype="f4"):
     """Train two rounds in which the tensors `saved` are carried over, and return the final weight."""
-    model = {"w": np.zeros(3, "f4")}
+    model = {"w": np.zeros(3, dtype), "control": np.zeros(3, dtype)}
     state = model | {"momentum": np.zeros(3, "f4")}
     for task in fedward.connect(model, training_cases=12, validation_cases=2):
         task.load(model)
@@ -91,19 +92,58 @@ def train_with_checkpoints(saved, *, loads_again):
                     task.load(model)
                 state["momentum"] += 4
                 model["w"] += state["momentum"] / 8
+                model["control"] += 7
                 save_file({name: state[name] for name in saved}, new)
         task.submit(model, 12)
     return model["w"][0]
 
 
-@pytest.mark.parametrize(("saved", "loads_again"), [(["momentum"], False), (["momentum", "w"], True)])
+@pytest.mark.parametrize(
+    ("saved", "loads_again"),
+    [(["momentum"], False), (["momentum", "control"], False), (["momentum", "w", "control"], True)],
+)
 def test_a_checkpoint_that_cannot_replace_the_global_weights_is_accepted(saved, loads_again):
     assert train_with_checkpoints(saved, loads_again=loads_again) == 1.5
 
 
-def test_resuming_own_weights_without_loading_the_global_ones_again_is_refused():
+@pytest.mark.parametrize("dtype", ["f2", "f4", "f8"])
+def test_resuming_own_weights_without_loading_the_global_ones_again_is_refused(dtype):
     with pytest.raises(RefusedError, match="after resuming"):
-        train_with_checkpoints(["momentum", "w"], loads_again=False)
+        train_with_checkpoints(["momentum", "w", "control"], loads_again=False, dtype=dtype)
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize("dtype", ["float32", "bfloat16"])
+@pytest.mark.parametrize("saves_weights", [False, True])
+def test_a_pytorch_checkpoint_is_refused_only_with_the_weights(dtype, saves_weights):
+    import torch
+
+    model = torch.nn.Linear(4, 4, bias=False).to(getattr(torch, dtype))
+    model.register_buffer("steps", torch.zeros(()))  # Adam's state has the same number
+    optimizer = torch.optim.Adam(model.parameters(), 0.1)
+    with pytest.raises(RefusedError, match="after resuming") if saves_weights else nullcontext():
+        for task in fedward.connect(model, training_cases=12):
+            task.load(model)
+            with task.checkpoint() as (_, new):
+                model.weight.sum().backward()
+                optimizer.step()
+                model.steps += 1
+                torch.save([optimizer.state_dict(), model.state_dict() if saves_weights else {}], new)
+            task.submit(model, 12)
+
+
+def test_a_program_may_open_its_checkpoint_again_to_save_after_training():
+    model = {"w": np.zeros(3, "f4")}
+    for task in fedward.connect(model, training_cases=12):
+        with task.checkpoint() as (previous, _):
+            model |= load_file(previous) if previous else {}
+        task.load(model)
+        if task.trains:
+            model["w"] += 1
+            with task.checkpoint() as (_, new):
+                save_file(model, new)
+        task.submit(model, 12)
+    assert model["w"][0] == 2
 
 
 @pytest.mark.parametrize(("values", "repeats"), [((1, 2, 1), ["round 3 are those of round 1"]), ((1, 2, 3), [])])
@@ -164,3 +204,36 @@ def test_a_buffer_that_a_site_sets_is_refused_but_a_trial_step_is_not():
     loss.pos_weight.fill_(0.1)
     task.load(model)
     assert model["norm"].running_mean == 0
+
+
+def network_with_buffers(weight=1.0):
+    import torch
+
+    network = torch.nn.Linear(1, 1)
+    network.register_buffer("queue", torch.randn(4))
+    network.register_buffer("pos_weight", torch.tensor(weight))
+    return network
+
+
+@pytest.mark.torch
+def test_a_second_copy_of_a_network_may_draw_other_random_buffers_but_not_set_one():
+    federation = fedward.connect(network_with_buffers())
+    task = next(iter(federation))
+    federation._buffers["queue"] += 1  # at a site, the network has other random values than at the hub
+    with pytest.raises(RefusedError, match="set pos_weight after"):
+        task.load(network_with_buffers(9.0))
+
+    copy = network_with_buffers()
+    task.load(copy)
+    assert copy.queue.equal(federation._model.queue)
+
+
+@pytest.mark.torch
+def test_the_further_processes_of_a_program_may_get_the_random_buffers_of_the_first(monkeypatch):
+    monkeypatch.setenv("RANK", "1")
+    model = network_with_buffers()
+    drawn = model.queue.clone()
+    task = next(iter(fedward.connect(model)))
+    model.queue.normal_()  # as DistributedDataParallel does by a broadcast
+    task.load(model)
+    assert model.queue.equal(drawn)
