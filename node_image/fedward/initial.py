@@ -86,7 +86,11 @@ def find_unexchanged(model: Model, initial: Path | None) -> UnexchangedTensors:
     for name, values in own.items():
         # The file's names can have a wrapper's prefix, such as DataParallel's.
         spellings = [other for other in pretrained if f".{plain_name(other)}".endswith(f".{plain_name(name)}")]
-        if spellings and not np.array_equal(values, pretrained[min(spellings, key=len)]):
+        if not spellings:
+            continue
+        stored = pretrained[min(spellings, key=len)]
+        # Indices for another size of input have another shape, and no program could load them.
+        if stored.shape == values.shape and not np.array_equal(values, stored):
             lost.append(name)
     if lost:
         advice = describe_lost(lost)

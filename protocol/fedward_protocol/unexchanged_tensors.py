@@ -24,7 +24,8 @@ def describe_lost(names: Iterable[str]) -> Advice:
     return Advice(
         f"the values of {listed(names)} in model.initial do not reach the sites, because integer and boolean tensors "
         "are not exchanged, and the program builds other values",
-        "load them in the program, from a file in the job's image, or store them as floating-point tensors",
+        "load them in the program from a file in the job's image, store them as floating-point tensors, or remove them "
+        "from model.initial if they are only counters",
     )
 
 

@@ -118,6 +118,7 @@ def test_the_first_model_names_its_integer_tensors_and_is_refused_if_their_pretr
 
     model = build(7)
     model.num_batches_tracked.zero_()
+    model.mask = torch.tensor([True, False, True])  # for a larger input
     with pytest.raises(SystemExit):
         connect(model, weights=tmp_path / "weights")
     assert UnexchangedTensors.read(Layout.read(tmp_path / "first")).names == ("codes", "mask")
