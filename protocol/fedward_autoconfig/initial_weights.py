@@ -145,8 +145,11 @@ def _forgotten_sites(plan: Plan, earlier: EarlierModel | None) -> Advice | None:
     statement = "a linear head is fitted anew to this job's sites, so it would keep nothing"
     if not absent:
         return Advice(f"{statement} of these weights", "remove model.initial, and let all sites' data train")
+    whose = show_names(absent)
+    if set(absent) <= set(plan.training_sites):
+        whose += " (from another folder with other data)"
     return Advice(
-        f"{statement} of what these weights have learnt at {show_names(absent)}",
+        f"{statement} of what these weights have learnt at {whose}",
         "let the earlier sites' data train in this job too, or remove model.initial",
     )
 

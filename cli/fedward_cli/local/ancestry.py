@@ -95,6 +95,9 @@ def with_forgotten_sites(job: JobFile) -> JobFile:
         pooled = with_pooled_folders(site.data) - {site.data}
         if folders.issuperset(pooled or {site.data}):
             continue
+        if site.name in job.policies and site.name not in external and not site.data.exists():
+            # The folder was moved, and may have got new cases since. Only the name is left, as on a cluster.
+            continue
         # The data may have been moved or copied.
         if not any(has_data_of(site.run, site.name, folder) for folder in own):
             forgotten.append(site.name)

@@ -164,7 +164,14 @@ def test_a_site_that_trained_the_earlier_model_is_not_external_under_any_name(we
 
 @pytest.mark.parametrize(
     ("site", "folder", "forgotten"),
-    [("north", "first", ()), ("north", "other", ("north",)), ("renamed", "first", ()), ("renamed", "copy", ())],
+    [
+        ("north", "first", ()),
+        ("north", "other", ("north",)),
+        ("north", "moved", ()),
+        ("renamed", "first", ()),
+        ("renamed", "copy", ()),
+        ("renamed", "moved", ("north",)),
+    ],
 )
 def test_the_sites_that_a_linear_head_forgets_are_recognised_by_their_data(tmp_path, site, folder, forgotten):
     write_files(tmp_path, {"first/labels.csv": "a", "copy/labels.csv": "a", "other/labels.csv": "b"})
@@ -176,6 +183,8 @@ def test_the_sites_that_a_linear_head_forgets_are_recognised_by_their_data(tmp_p
     )
     with reading_data(run, plan, {"north": tmp_path / "first"}):
         pass
+    if folder == "moved":
+        write_files((tmp_path / "first").rename(tmp_path / "moved"), {"new-case.png": ""})
 
     job = Request(None, [f"{site}={tmp_path / folder}"], overrides=[f"model.initial.file={run.model}"]).job()
 
