@@ -21,7 +21,6 @@ from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
 NOISY_FILTERS = frozenset({"gaussianNoise", "svt"})
-"""Why a job cannot have a network whose weights it lacks."""
 
 
 class ConfigurationError(ValueError):

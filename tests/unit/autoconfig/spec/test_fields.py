@@ -18,6 +18,7 @@ from fedward_protocol import classifier
 OF_JOBS = {path.removeprefix("spec.") for path in field_paths(FederatedJobSpec, "spec")} - {"spec"}
 ARGUMENTS = {f"model.network.args.{name}" for name in NETWORK_ARGUMENTS}
 SECTIONS = "|".join(sorted(path for path in known_fields() if "." not in path))
+TENSORS = {classifier.SOLVER_STEPS, classifier.SOLVER_CHANGES}
 RULES = [
     *sorted(path for path in Path(fedward_autoconfig.__file__).parent.rglob("*.py") if path.name != "fields.py"),
     *(Path(module.__file__) for module in (classifier, cautions, task_rules)),
@@ -123,7 +124,7 @@ def misspelt_paths(source):
         # A computed last part is the key of a table. A table with one field of the section must have no others.
         candidates = ({f"{section}.{key}" for key in keys} for keys in tables)
         paths = paths.union([section], *(fields for fields in candidates if fields & known_fields()))
-    return {path for path in paths if not path.endswith(".{}")} - known_fields() - OF_JOBS
+    return {path for path in paths if not path.endswith(".{}")} - known_fields() - OF_JOBS - TENSORS
 
 
 @pytest.mark.parametrize("module", RULES, ids=lambda path: path.name)
