@@ -14,6 +14,7 @@ from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_imaging.classification import exact_fit
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import cautions
+from fedward_operator.hub.numbering import Numbering, compare_numberings
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields, resolve
 from fedward_operator.hub.substitutes import check_substitutes
 from fedward_protocol.classifier import logit_counts
@@ -110,20 +111,25 @@ def test_a_channel_keeps_its_weights_and_its_window_beside_a_new_one():
     assert "must first adapt" not in warnings
 
 
+def class_folders(*classes):
+    return classifiers.hospital(*classes).model_copy(update={"format": "folders", "cases": 10 * len(classes)})
+
+
 @pytest.mark.parametrize(
-    ("one", "other", "is_warned"),
+    ("one", "other", "differs"),
     [
         (ORGANS, site(channels=("t2w", "t1n"), labels=("liver",)), True),
         (ORGANS, site(channels=("t1n", "t2w"), labels=("liver",)), False),
         (ORGANS, site(channels=("t1n", "t2w"), labels=("Kidney", "liver")), True),
-        (classifiers.hospital(*"abc"), classifiers.hospital(*"bc"), True),
-        (classifiers.hospital(*"abc"), classifiers.hospital(*"ba"), False),
+        (class_folders(*"abc"), class_folders(*"bc"), True),
+        (class_folders(*"abc"), class_folders(*"ba"), False),
     ],
 )
-def test_the_hub_warns_a_program_of_channels_labels_or_classes_in_another_order(one, other, is_warned):
+def test_the_hub_finds_a_programs_channels_labels_or_classes_in_another_order(one, other, differs):
     plan = plan_for(ORGANS).model_copy(update={"model": Model(script=Script(files={"train.py": "pass"}))})
+    numberings = {"north": Numbering.of_statistics(one), "south": Numbering.of_statistics(other)}
 
-    assert bool(cautions({}, plan, None, [one, other])) == is_warned
+    assert any(compare_numberings(plan, numberings)) == differs
 
 
 def targets(*classes):
