@@ -33,7 +33,7 @@ def test_an_automatic_run_shows_warnings_and_the_score_of_each_label_and_predict
         assert expected in terminal
         assert expected in report
     assert "P01_TP3" in terminal
-    assert "P01" not in report
+    assert "P01" not in re.sub(r"base64,[\w+/=]+", "", report)  # a picture's text can contain any letters
     assert (tmp_path / "out/examples/north.npz").exists()
     imported = re.findall(r"\| +(\S+)$", (tmp_path / "out/logs/examples-north.log").read_text(), re.MULTILINE)
     assert "fedward_node.trainer.main" in imported

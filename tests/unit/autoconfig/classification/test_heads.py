@@ -56,9 +56,11 @@ def test_a_job_keeps_the_features_of_its_initial_model(model, features, rounds):
     assert head_inputs(planned(hospital(), earlier, rounds=rounds)[0]) == features
 
 
-def test_the_estimated_traffic_includes_the_solvers_memory():
+def test_the_estimated_traffic_includes_one_row_of_the_solvers_history():
     site = hospital(*"abcdefg")
-    sent = sum(each.nbytes for each in first_tensors(FOUR_BLOCKS, 7).values())
+    tensors = first_tensors(FOUR_BLOCKS, 7)
+    rows = [tensors.pop(name)[0] for name in ("solver.steps", "solver.changes")]
+    sent = sum(each.nbytes for each in (*tensors.values(), *rows))
 
     assert site_traffic(plan_for(site), site).up == pytest.approx(sent, rel=0.01)
 
