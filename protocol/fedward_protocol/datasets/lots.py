@@ -23,7 +23,7 @@ def choose_lots(
     """Return the name under which each case is drawn.
 
     Grouping must neither empty a split nor take a class from training. If it does, the lots are drawn again under other
-    names. If no draw helps, each patient is drawn alone.
+    names: first all of them, and then only those with a missing class. If no draw helps, each patient is drawn alone.
 
     Args:
         patients: The patient of each case.
@@ -43,14 +43,20 @@ def choose_lots(
     needed_splits, needed_classes = outcome(patients)
     of_lots = {name for patient, own in zip(patients, classes, strict=True) if patient in drawn_with for name in own}
     acceptable: list[str] = []
-    for attempt in range(_MAX_DRAWS):
-        names = [f"{lot}\0{attempt}" for lot in lots] if attempt else lots
+    names = lots
+    for attempt in range(1, 2 * _MAX_DRAWS + 1):
         splits, trained = outcome(names)
         if splits >= needed_splits and trained >= needed_classes:
             if trained >= of_lots:
                 return names
             # The missing class would not train without the lots either.
             acceptable = acceptable or names
+        again = set(lots)
+        if attempt >= _MAX_DRAWS and splits >= needed_splits:
+            # With many rare classes, hardly any draw of all lots keeps each of them in training.
+            missing = (needed_classes | of_lots) - trained
+            again = {lot for lot, own in zip(lots, classes, strict=True) if not missing.isdisjoint(own)}
+        names = [f"{lot}\0{attempt}" if lot in again else name for lot, name in zip(lots, names, strict=True)]
     return acceptable or list(patients)
 
 

@@ -10,11 +10,12 @@ import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from statistics import median
 
 from fedward_imaging.datasets.cases import SPLITS, Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.near_duplicates.search import groups_of
 from fedward_imaging.datasets.refusals import setting
-from fedward_imaging.datasets.splits.patient_folders import is_class_of
+from fedward_imaging.datasets.splits.patient_folders import are_named_patients, is_class_of
 from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient, original_name
 from fedward_imaging.datasets.splits.visits import is_category, pattern_of_visits, suspected_visits
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
@@ -23,6 +24,8 @@ from fedward_protocol.plan import Data
 
 _ORIGIN_COLUMN = re.compile(r"site|cent(er|re)|hospital|clinic|institution|scanner|vendor|manufacturer|device|source")
 _DECLARE = 'Declare the patients in dataset.json, or set "oneCasePerPatient" there if all are different people.'
+_MAX_CLASSES = 20
+_MIN_CLASS_SIZE = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,10 @@ def find_suspects(folder: Folder, data: Data, *, may_use_classes: bool) -> list[
     if not folder.has_distinct_patients:
         categories = _categories(folder, may_use_classes=may_use_classes)
         guesses = [*_of_suspicions(folder, data, may_use_classes=may_use_classes), *_of_names(folder, data)]
-        found += [each for each in guesses if not _follow(each.groups, categories)]
+        guesses = [each for each in guesses if not _follow(each.groups, categories)]
+        if not (folder.has_masks or may_use_classes):
+            guesses = [replace(each, are_likely=False) if _may_be_classes(folder, each) else each for each in guesses]
+        found += guesses
 
     suspects = []
     joined: list[set[int]] = []
@@ -163,6 +169,13 @@ def _categories(folder: Folder, *, may_use_classes: bool) -> set[frozenset[int]]
             if case.table == table.path and case.lines and (row := cells.get(case.lines[0])):
                 keys += [(position, (table.columns[column], row[column])) for column in origins]
     return set(map(frozenset, _grouped(keys)))
+
+
+def _may_be_classes(folder: Folder, suspects: Suspects) -> bool:
+    """Return whether groups are so few and large that they may be classes, which a private job must not look up."""
+    if not 0 < len(suspects.groups) <= _MAX_CLASSES or median(map(len, suspects.groups)) < _MIN_CLASS_SIZE:
+        return False
+    return not are_named_patients([folder.cases[position].name for group in suspects.groups for position in group])
 
 
 def _follow(groups: Sequence[set[int]], categories: set[frozenset[int]]) -> bool:

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 
 from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_collections, are_named_patients
 
-_LAST_PART = re.compile(r"(?<=.)[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
-"""What follows the last separator, or one letter after a number."""
+_LAST_PART = re.compile(r"(?<=.)(?i:[-_ ](?:l|r|left|right))?[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
+"""What follows the last separator, with a side before it as in smith_L_CC, or one letter after a number."""
 _LETTERS_AFTER_NUMBER = re.compile(r"(?<=\d)[A-Za-z]{1,2}(?![A-Za-z\d])")
 _VISIT_LETTERS = ("a", "b", "c", "l", "r")
 """The letters after a patient's number that count visits, or stand for left and right."""
@@ -17,6 +17,7 @@ _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
 """A serial number has three characters or more, and is no year or date."""
 _TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")
 """A barcode of The Cancer Genome Atlas begins with the centre and the patient."""
+_PATIENT_AFTER_SLICE = re.compile(r"(?i)^(?:slice|frame|tile|patch)[-_ ]?\d+[-_ ]((?:p|pat|patient|case)[-_ ]?\d+)")
 _MAX_VISITS = 20
 """The most visits that a patient has on average, where only few are named. Larger groups are more likely centres."""
 _FEW = 5
@@ -37,10 +38,10 @@ _PATTERNS = {
 
 def suspected_visits(names: Sequence[str]) -> tuple[list[set[str]], list[set[str]]]:
     """Return the groups of names that are likely one patient's, and those that may as well be a centre's."""
-    barcodes = {name: match[0] for name in names if (match := _TCGA_PATIENT.search(name))}
-    likely = [group for group in _by_stem(barcodes).values() if len(group) > 1]
+    patients = {name: patient for name in names if (patient := _evident_patient(name))}
+    likely = [group for group in _by_stem(patients).values() if len(group) > 1]
     doubtful: list[set[str]] = []
-    names = [name for name in names if name not in barcodes]
+    names = [name for name in names if name not in patients]
     originals = {_code_as_number(name, letters): name for name, letters in _code_letters(names).items()}
     numbered = list(originals)
     readings = _without_last_part(numbered)
@@ -84,6 +85,14 @@ def pattern_of_visits(names: Sequence[str], suspects: Sequence[str]) -> tuple[st
         if grouped > set(suspects) and max(sizes.values()) <= _MAX_VISITS:
             wider = wider or (pattern, meaning)
     return wider
+
+
+def _evident_patient(name: str) -> str | None:
+    """Return the patient in a name whose form shows where they stand."""
+    if barcode := _TCGA_PATIENT.search(name):
+        return barcode[0]
+    match = _PATIENT_AFTER_SLICE.match(name)
+    return match[1] if match else None
 
 
 def _by_stem(stems: Mapping[str, str]) -> dict[str, set[str]]:

@@ -131,6 +131,34 @@ def test_grouping_takes_no_class_from_training(tmp_path):
         assert divided(found, lambda name: name[:4]) == 0
 
 
+def test_many_rare_classes_do_not_undo_the_grouping(tmp_path):
+    names = numbered([f"P{number:03}" for number in range(50)], 3)
+    write(tmp_path, names, diagnosis=lambda name: "common" if name > "P020" else f"rare{name[:4]}")
+    found = checked(tmp_path)
+    assert divided(found, lambda name: name[:4]) == 0
+    assert {splits_of(found)[name] for name in names[:60]} == {"training"}
+
+
+def test_a_private_job_holds_out_no_prefix_that_may_be_a_class(tmp_path):
+    write(tmp_path, numbered(WORDS, 8), diagnosis=lambda name: f"kind{WORDS.index(name[:4])}")
+    found = checked(tmp_path, joins_near_copies=False)
+    assert {each.case.name[:4] for each in found.used if each.split == "training"} == set(WORDS)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        [f"slice{number}_patient{patient}" for patient in range(10) for number in range(3)],
+        [f"{word}_{side}_{view}" for word in WORDS for side in "LR" for view in ("CC", "MLO")],
+    ],
+    ids=["slice first", "side and view"],
+)
+def test_a_slice_or_a_side_is_no_part_of_the_patient(tmp_path, names):
+    found = checked(write(tmp_path, names))
+    assert divided(found, lambda name: name[-1] if name.startswith("slice") else name[:4]) == 0
+    assert len(set(found.drawn_with.values())) == 10
+
+
 def test_grouping_empties_no_split_and_then_warns(tmp_path):
     found = checked(write(tmp_path, numbered(["P01", "P02"], 5)))
     assert set(splits_of(found).values()) == {"training", "validation", "test"}
