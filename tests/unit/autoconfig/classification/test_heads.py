@@ -60,7 +60,8 @@ def test_the_estimated_traffic_includes_one_row_of_the_solvers_history():
     site = hospital(*"abcdefg")
     tensors = first_tensors(FOUR_BLOCKS, 7)
     rows = [tensors.pop(name)[0] for name in ("solver.steps", "solver.changes")]
-    sent = sum(each.nbytes for each in (*tensors.values(), *rows))
+    of_head = [each for name, each in tensors.items() if name.startswith(("head.", "solver."))]
+    sent = sum(each.nbytes for each in (*of_head, *rows))
 
     assert site_traffic(plan_for(site), site).up == pytest.approx(sent, rel=0.01)
 

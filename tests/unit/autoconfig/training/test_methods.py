@@ -8,6 +8,7 @@ from tests.unit.autoconfig.factories import plan_for, site
 
 from fedward_autoconfig import ConfigurationError
 from fedward_operator.hub.planning import UnresolvableError
+from fedward_protocol.plan.document import NO_WEIGHT_CAP
 
 FEDAVG = {"aggregation": {"algorithm": "FedAvg"}}
 FEDPROX = {"training": {"proximal": 0.01}}
@@ -33,7 +34,8 @@ def test_the_three_methods_differ_in_nothing_but_their_definitions(effort, sites
         plan_for(*[PICTURES] * sites, effort=effort, **given) for given in ({}, FEDAVG, FEDPROX, FEDBN)
     )
     assert (default.aggregation.algorithm, fedavg.aggregation.algorithm) == ("FedAvgM", "FedAvg")
-    assert (fedavg.training.update_rms, fedavg.training.weight_cap) == (None, None)
+    assert fedavg.training.update_rms is None
+    assert fedavg.training.weight_cap == (NO_WEIGHT_CAP if fedavg.aggregation.is_secure else None)
     assert differences(fedavg, fedprox) == {"training.proximal"}
     assert differences(fedavg, fedbn) == {"model.local"}
 

@@ -230,7 +230,7 @@ def test_healthy_controls_have_nothing_to_miss(tmp_path):
 
 def test_a_low_dice_whose_cause_is_withheld_is_not_blamed_on_misses(tmp_path):
     for text in screening(tmp_path, ("dice", 0.164, 36), traits=(Trait.MAY_WITHHOLD_SCORES,)):
-        assert "do not show how much" in text
+        assert "0.164" in text
         assert "fails to detect" not in text
 
 
