@@ -137,7 +137,8 @@ class History:
         trainer.show_evaluation({"dice": pb.MeanMetric(sum=8, count=10)})
         trainer.released.inc(2)
         hospital.gateway.filter_seconds.observe(0.2)
-        self.classifier.start().train(*auc(0.2, 0.3, 0.7))
+        self.classifier.start().train(*auc(0.7, 0.7, 0.7))  # the untrained model, which is never the best
+        self.classifier.train(*auc(0.2, 0.3, 0.7))
         with trainer.attending():
             trainer.show_progress(progress)
             self._scrape("training begins")
