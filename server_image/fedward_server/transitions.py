@@ -355,6 +355,8 @@ def _end_training(state: JobState, event: events.BudgetsSpent) -> JobState:
         return state
     if not state.validated_round:  # only the initial model has a score
         return _restart_selection(state)
+    if state.plan.keeps_last_model:  # which has no score yet
+        return _restart_selection(state)
     if state.awaits_samples:
         return replace(state, are_samples_compared=True)
     return replace(state, tested=frozenset())

@@ -33,6 +33,16 @@ def test_the_plan_decides_between_the_best_and_the_last_model(last):
     assert final_round(job, keeps_last_model=True) == 3
 
 
+def test_the_last_model_is_also_final_after_budgets_are_spent():
+    job = SimulatedJob(sites=("east",), rounds=9, metric="auc").start()
+    for score in (0.5, 0.9, 0.7):
+        job.submit("east", {"auc": (score, 1)})
+        job.close()
+    job.record(events.BudgetsSpent, sites=("east",))
+    assert final_round(job) == 1
+    assert final_round(job, keeps_last_model=True) == 3
+
+
 @pytest.mark.parametrize(("scores", "final"), [([0.9, 0.5, 0.7, 0.6], 2), ([0.9, None, None, None], 3)])
 def test_only_given_weights_can_remain_final(scores, final):
     job = journal_of(scores)
