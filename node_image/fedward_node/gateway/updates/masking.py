@@ -67,7 +67,7 @@ class _Round(BaseModel):
     seed: bytes
     repeat: int = 0
     weight: float | None = None
-    """The site's expected weight, for the sums of `weight_sums`; None if it takes no part in them."""
+    """The site's expected weight, for the sums of `weight_sums`; None if its policy keeps that secret."""
     has_no_findings: bool = False
     steps: dict[int, bytes] = {}
     posts: dict[int, bytes] = {}
@@ -158,7 +158,7 @@ class Masking:
     ) -> pb.MaskingPost:
         """Return this site's answer to a step of secure aggregation.
 
-        Without a `standing`, the site takes no part in lowering the weight of sites without findings.
+        Without a `standing`, the site counts as 0 in the sums that lower the weight of sites without findings.
 
         Raises:
             RefusedError: SECURE_AGGREGATION_FAILED, the hub asks for what could reveal the update of a single site.
@@ -527,11 +527,11 @@ class _Site:
     def _masked_weights(self, keys: Mapping[str, pb.MaskingKeys]) -> bytes:
         """Return this site's part of the sums of the weights; nothing if no site asks for them."""
         state = self._state
-        if state.weight is None or not any(each.has_no_findings for each in keys.values()):
+        if not any(each.has_no_findings for each in keys.values()):
             return b""
         return mask_weights(
             self._name,
-            state.weight,
+            state.weight or 0,  # without this site's masks, the others' would not cancel out
             has_no_findings=state.has_no_findings,
             private=state.sharing_key,
             peers={site: each.sharing_key for site, each in keys.items()},

@@ -52,6 +52,15 @@ async def test_a_site_with_less_than_an_eighth_keeps_its_weight(round_):
     assert (await shares_in_mean(round_))["central"] == pytest.approx(77 / 1011, rel=1e-3)
 
 
+async def test_a_site_whose_policy_keeps_its_weight_secret_does_not_raise_their_share(round_):
+    announce(round_, {"south"})
+    del round_.standings["east"]
+    await round_.agree()
+    weight = (77 + 20 + 11) / 7
+    assert (await shares_in_mean(round_))["south"] == pytest.approx(weight / (111 + weight), rel=1e-3)
+    assert round_.sites["east"].receivers_of_weight(round_.token("east"), 1) == []
+
+
 async def test_a_program_that_states_no_cases_has_the_right_weight_from_its_second_round(round_):
     announce(round_, {"south"}, dict.fromkeys(SITES, 0))
     await round_.agree()
