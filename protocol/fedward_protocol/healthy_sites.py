@@ -37,3 +37,14 @@ def limit_weights(weights: Mapping[str, float], healthy: Collection[str]) -> dic
         others=math.fsum(weight for site, weight in weights.items() if site not in healthy),
     )
     return {site: weight * factor if site in healthy else weight for site, weight in weights.items()}
+
+
+def has_quorum(sites: Collection[str], quorum: int, healthy: Collection[str]) -> bool:
+    """Return whether these sites are enough for a round. The `healthy` ones alone would have all of its weight."""
+    return len(sites) >= quorum and any(site not in healthy for site in sites)
+
+
+def describe_lost_quorum(left: int, plan: Plan) -> str:
+    """Return why the `left` sites that remain in a job make no quorum."""
+    cause = f"the quorum is {plan.rounds.quorum}" if left < plan.rounds.quorum else "but none of them has a finding"
+    return f"{left} of {len(plan.quorum_sites)} sites are left, {cause}"

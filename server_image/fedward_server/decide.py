@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from google.protobuf.message import DecodeError
 
+from fedward_protocol.healthy_sites import describe_lost_quorum, has_quorum
 from fedward_protocol.plan import Rounds
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
@@ -40,6 +41,8 @@ class Delivery:
     away: Mapping[str, float]
     failed: frozenset[str]
     """Sites that are away and will not come back."""
+    healthy: frozenset[str] = frozenset()
+    """Sites without findings, which make no quorum by themselves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +54,7 @@ class Proceed:
 
 @dataclass(frozen=True, slots=True)
 class QuorumLost:
-    """The verdict that the job fails, because only `left` sites remain and the quorum needs more."""
+    """The verdict that the job fails, because only `left` sites remain and they make no quorum."""
 
     left: int
 
@@ -73,14 +76,14 @@ def start_training(delivery: Delivery, rounds: Rounds, opened: float, now: float
     if len(left) < rounds.quorum:
         return QuorumLost(len(left))
     connected = left - delivery.away.keys()
-    has_quorum = len(connected) >= rounds.quorum
+    are_enough = len(connected) >= rounds.quorum
     awaited = left - connected - _excused(delivery.away)
-    if has_quorum and not awaited:
+    if are_enough and not awaited:
         return Proceed()
     deadline = opened + rounds.deadline_s
     if now < deadline:
         return Wait(deadline)
-    if has_quorum:
+    if are_enough:
         return Proceed()
     return Wait(None)
 
@@ -95,14 +98,14 @@ def close_round(delivery: Delivery, rounds: Rounds, opened: float, now: float) -
     missing = delivery.expected - arrived.keys()
     # A site that has failed after delivering still counts in this round.
     lost = delivery.failed - arrived.keys()
-    left = len(delivery.expected - lost)
-    if left < rounds.quorum:
-        return QuorumLost(left)
+    left = delivery.expected - lost
+    if not has_quorum(left, rounds.quorum, delivery.healthy):
+        return QuorumLost(len(left))
     if not missing:
         return Proceed("every site has delivered")
 
     deadline = opened + rounds.deadline_s
-    if len(arrived) < rounds.quorum:
+    if not has_quorum(arrived, rounds.quorum, delivery.healthy):
         # Without a quorum, the round stays open even after its deadline.
         return Wait(deadline if now < deadline else None)
 
@@ -232,7 +235,7 @@ def _spent_sites(state: JobState, *, waits_for_repair: bool) -> tuple[str, ...]:
         if waits_for_repair and not _has_sent_in_attempt(state, site):
             continue  # a job that is refused as it resumes may only have lost its reservation to another job
         spent.append(site)
-    if len(state.expected_sites) - len(spent) >= state.plan.rounds.quorum:
+    if state.is_quorum(set(state.expected_sites).difference(spent)):
         return ()
     return tuple(spent)
 
@@ -248,7 +251,7 @@ def _is_repairable(decision: Record | Wait, state: JobState) -> bool:
         return False
     if decision.event.reason is not Reason.QUORUM_LOST:
         return False
-    if len(state.expected_sites) < state.plan.rounds.quorum:
+    if not state.is_quorum(state.expected_sites):
         return False  # too many sites are revoked, which no repair undoes
     # A site that has already sent its test would add nothing.
     tested = state.tested or ()
@@ -315,7 +318,7 @@ def _lacks_sound_updates(state: JobState, now: float) -> events.JobFailed | None
     if state.masking is None or not (refused := state.masking.refused):
         return None
     quorum = state.plan.rounds.quorum
-    if len(set(state.expected_sites) - refused) >= quorum:
+    if state.is_quorum(set(state.expected_sites) - refused):
         return None
     message = (
         f"the update of {', '.join(sorted(refused))} in round {state.round} is absurdly long, and secure aggregation "
@@ -355,18 +358,18 @@ def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -
         return None
     delivery = _delivery(state, {}, away)
     still_masking = delivery.expected - delivery.away.keys()
-    if len(still_masking) >= rounds.quorum:
+    if has_quorum(still_masking, rounds.quorum, delivery.healthy):
         return None
 
     candidates = set(state.expected_sites) - delivery.failed
-    if len(candidates) < rounds.quorum:
+    if not state.is_quorum(candidates):
         return Record(_quorum_lost(state, len(candidates), now))
     connected = candidates - delivery.away.keys()
     lost_at = max((delivery.away[site] for site in delivery.expected - still_masking), default=masking.opened_at)
     grace_ends_at = lost_at + rounds.grace_s
     if connected != candidates and now < grace_ends_at:
         return Wait(grace_ends_at)
-    if len(connected) < rounds.quorum:
+    if not state.is_quorum(connected):
         return Wait(None)
     message = f"{len(still_masking)} of the sites that masked round {state.round} are left"
     return Record(events.JobFailed(at=now, reason=Reason.MASKS_LOST, message=message))
@@ -476,7 +479,10 @@ def _delivery(state: JobState, arrived: Mapping[str, float], away: Mapping[str, 
     away_since = dict(away)
     for site, failed_at in state.failed_sites.items():
         away_since[site] = min(away.get(site, failed_at), failed_at)
-    return Delivery(frozenset(state.round_sites), arrived, away_since, frozenset(state.failed_sites))
+    healthy = state.sites_without_findings
+    if state.closed is not None or not healthy.issuperset(state.arrivals):
+        healthy = frozenset()  # the round has an update with findings, so any sites can finish it
+    return Delivery(frozenset(state.round_sites), arrived, away_since, frozenset(state.failed_sites), healthy)
 
 
 def _quorum_lost(state: JobState, left: int, now: float) -> events.JobFailed:
@@ -487,10 +493,7 @@ def _quorum_lost(state: JobState, left: int, now: float) -> events.JobFailed:
             gone.append(f"{name} ({site.reason_gone}: {site.crash})")
         elif site.reason_gone:
             gone.append(f"{name} ({site.reason_gone})")
-    plan = state.plan
-    message = (
-        f"{left} of {len(plan.quorum_sites)} sites are left, the quorum is {plan.rounds.quorum}: {', '.join(gone)}"
-    )
+    message = f"{describe_lost_quorum(left, state.plan)}: {', '.join(gone)}"
     # A site that has lost its masks can take part in another attempt, which has new ones.
     has_lost_masks = any(site.reason_gone is Reason.SECURE_AGGREGATION_FAILED for site in state.sites.values())
     reason = Reason.MASKS_LOST if has_lost_masks else Reason.QUORUM_LOST

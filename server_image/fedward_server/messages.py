@@ -373,7 +373,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         attempt=state.attempt,
         arrived=len(state.evaluations if state.phase is Phase.EVALUATING else state.arrivals),
         quorum=state.plan.rounds.quorum,
-        quorum_met=len(state.arrivals) >= state.plan.rounds.quorum,
+        quorum_met=state.is_quorum(state.arrivals),
         sites=[_site_status(state, connections, name) for name in state.plan.sites],
         excused=pb.Excused(sites=sorted(connections.excused), scheduled=sorted(connections.scheduled)),
         updated_at=now,

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.healthy_sites import has_quorum
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.label_check.verdicts import LabelJudgement, after_absence
 from fedward_protocol.members import Members
@@ -356,6 +357,10 @@ class JobState:
         return frozenset(
             name for name, site in self.sites.items() if site.cases and Trait.NO_FINDINGS in site.cases.traits
         )
+
+    def is_quorum(self, sites: Collection[str]) -> bool:
+        """Return whether the updates of these sites are enough for a round."""
+        return has_quorum(sites, self.plan.rounds.quorum, self.sites_without_findings)
 
     @property
     def failed_sites(self) -> Mapping[str, float]:

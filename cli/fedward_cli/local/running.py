@@ -56,6 +56,8 @@ from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
 from fedward_operator import reasons
 from fedward_operator.hub.planning import has_firm_deadline
+from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.healthy_sites import describe_lost_quorum, has_quorum
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.tensors import Layout
@@ -388,7 +390,9 @@ class Run:
         initialise = tasks.get("initialise")
         pending: set[asyncio.Future[Any]] = {observer, *tasks.values()}
         while not aggregator.done():
-            ended, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            # After a loss, the remaining sites may yet report that they have no findings.
+            timeout = _GRACE_S if self.lost else None
+            ended, pending = await asyncio.wait(pending, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             if observer.done():
                 observer.result()  # raises if the records cannot be written
             if initialise and _has_failed(initialise):
@@ -397,33 +401,40 @@ class Run:
                 for problem in self._first_model_problems():
                     self.view.say(f"warning: {problem.detail}")
                 self._warn_of_unexchanged_tensors()
-            if self._count_sites(tasks) < self.attempt.plan.rounds.quorum and self.testing is None:
+            if not self._has_quorum(tasks) and self.testing is None:
                 # The aggregator may notice the same, and its reason is then the better one.
                 await asyncio.wait({aggregator}, timeout=_GRACE_S)
-                if not self.history.status.ended_early:  # otherwise the sites that are left evaluate the model
+                # After an early end, the sites that are left evaluate the model.
+                if not (self.history.status.ended_early or self._has_quorum(tasks)):
                     return
+
+    def _has_quorum(self, tasks: dict[str, _Task]) -> bool:
+        status = self.history.status
+        healthy = []
+        if status.state == "Training":
+            healthy = [site.name for site in status.sites if Trait.NO_FINDINGS in site.traits]
+        return has_quorum(self._sites_left(tasks), self.attempt.plan.rounds.quorum, healthy)
 
     async def _outcome(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:
         """Return why a job that is over has failed, or None if it has completed."""
         plan = self.attempt.plan
         aggregator = tasks["aggregator"]
         if not aggregator.done():
-            left = self._count_sites(tasks)
-            detail = f"{left} of {len(plan.quorum_sites)} sites are left, the quorum is {plan.rounds.quorum}"
+            detail = describe_lost_quorum(len(self._sites_left(tasks)), plan)
             return Problem(reason=Reason.QUORUM_LOST, detail=detail)
         if aggregator.result() not in (COMPLETED, FAILED):
             return self._failure("aggregator")
         # The last status and the trainers' own reasons arrive shortly after the aggregator's end.
         trainers: list[asyncio.Future[Any]] = [tasks[f"trainer-{site}"] for site in self.sites]
         await asyncio.wait({observer, *trainers}, timeout=_GRACE_S)
-        self._count_sites(tasks)
+        self._sites_left(tasks)
         if aggregator.result() == COMPLETED:
             return None
         status = self.history.status
         return Problem(reason=status.failure.reason or "Unknown", detail=status.failure.message, round=status.round)
 
-    def _count_sites(self, tasks: dict[str, _Task]) -> int:
-        """Return how many sites count towards the quorum, and report those that can no longer take part."""
+    def _sites_left(self, tasks: dict[str, _Task]) -> set[str]:
+        """Return the sites that count towards the quorum, and report those that can no longer take part."""
         plan = self.attempt.plan
         for site in self.sites:
             trainer, gateway = tasks[f"trainer-{site}"], tasks[f"gateway-{site}"]
@@ -438,7 +449,7 @@ class Run:
                 if problem.reason == Reason.TRAINING_FAILED and not self.lost:
                     self.view.say(f"the end of its log:\n{self.folder.tail(f'trainer-{site}')}")
                 self.lost[site] = problem
-        return len(set(plan.quorum_sites) - self.lost.keys())
+        return set(plan.quorum_sites) - self.lost.keys()
 
     def _failure(self, process: str, site: str | None = None) -> Problem:
         """Return why a process has ended, from its termination log if it wrote one."""
