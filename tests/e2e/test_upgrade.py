@@ -29,13 +29,14 @@ AT_HUB = (*AT_SITE, "aggregator", "ingress-proxy")
 
 
 def released_images(folder):
-    """Build the release's code with its own Dockerfiles. With today's locks, it shares the tutorial's torch."""
+    """Build the release's code with its own Dockerfiles. With today's locks, it shares the tests' torch."""
     tree = shutil.copytree(releases.unpacked(RELEASE), folder / RELEASE, symlinks=True)
     shutil.copytree(ROOT / "scripts/requirements", tree / "scripts/requirements", dirs_exist_ok=True)
     cache = releases.unpacked(RELEASE).with_name(f"{RELEASE}-cache")
     environment = os.environ | {"XDG_CACHE_HOME": str(cache)}
-    subprocess.run(["bash", tree / "scripts/images.sh", *AT_HUB], env=environment, check=True)
-    return {name: cache / f"fedward/images/{name}.tar" for name in AT_HUB}
+    builds = {name: "trainer-for-tests" if name == "trainer" else name for name in AT_HUB}
+    subprocess.run(["bash", tree / "scripts/images.sh", *builds.values()], env=environment, check=True)
+    return {name: cache / f"fedward/images/{build}.tar" for name, build in builds.items()}
 
 
 def policy_with_defaults(site):
