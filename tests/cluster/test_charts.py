@@ -145,6 +145,7 @@ def strict(with_crds: Sequence[ControlPlane], _helm: None) -> ControlPlane:
         make(plane, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", any_content(kind))
     run_kubectl(plane, "wait", "--for=condition=Established", "crd", "--all")
     make(plane, "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": RESTRICTED}})
+    make(plane, "/api/v1/namespaces", {"metadata": {"name": "research"}})  # a chart that is only rendered lacks it
     for part in CHARTS:
         for each in render(part):
             if each["kind"] == "ServiceAccount":
