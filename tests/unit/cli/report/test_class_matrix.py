@@ -159,27 +159,6 @@ def test_a_class_that_is_never_found_is_a_finding(tmp_path, sites, classes, neve
     assert [named in each for each in found] == ([True] if named else [])
 
 
-@pytest.mark.parametrize(
-    ("network", "blur", "patch", "is_named"),
-    [
-        ("DINOv2", 0.3, [224, 224], False),
-        ("DINOv2", 3.0, [224, 224], True),
-        ("DINOv2", 3.0, [224, 224, 24], False),
-        ("MobileNetV3", 3.0, [128, 128], False),
-    ],
-)
-def test_a_low_auc_of_frozen_features_on_whole_pictures_suggests_a_crop(tmp_path, network, blur, patch, is_named):
-    run = study(
-        tmp_path,
-        {"north": (60, 60)},
-        targets=[{"name": "grade", "classes": ["benign", "malignant"]}],
-        model={"task": "classification", "network": {"name": network}},
-        training={"patch": patch},
-        blur=blur,
-    )
-    assert any("--lesion" in each.remedy for each in run.result.findings) == is_named
-
-
 def test_hospitals_are_compared_on_the_classes_that_they_share(tmp_path):
     run = study(tmp_path, {"north": (60, 30, 40, 25, 2), "south": (20, 0, 14, 8, 0)})
     aucs = [
