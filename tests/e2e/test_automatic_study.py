@@ -38,7 +38,7 @@ def prometheus(federation):
 
 @pytest.fixture(scope="module")
 def hospitals(federation):
-    """North under the manual's policy, and the others under the shortest one, until the module's end."""
+    """West under the shortest policy, and the others under the manual's, until the module's end."""
     documented = documented_policy()
     (dataset,) = documented["datasets"]
     dataset["until"] = f"{datetime.now(UTC).year + 1}-12-31"  # the manual asks for the reader's own date
@@ -53,7 +53,7 @@ def hospitals(federation):
         seeds = range(first, first + PATIENTS[site.name])
         liver_scans.write_nifti(new_volume(site, claim), seeds, liver_scans.draw_distinct)
         # All hospitals share this machine, so none can reserve three cores.
-        chosen = documented if site.name == "north" else shortest
+        chosen = shortest if site.name == "west" else documented
         federation.replace_policy(site.name, chosen | {"limits": policy(site)["limits"]})
 
     def withdraw(site):
@@ -94,6 +94,8 @@ def approve(federation, site):
     wait_until(f"{site.name} is asked", read, 3 * PATIENCE_S, lambda seen: "ApprovalPending" in seen)
     arguments = documented_command("approve")
     arguments[arguments.index("-n") + 1] = site.namespace
+    if site.name == "west":
+        arguments.remove("--study")  # its policy gives the study no last day, so it approves each job
     federation.fedward(site.cluster, *arguments, "--yes")
 
 
@@ -312,6 +314,7 @@ def test_the_approval_outlasts_its_job_and_only_a_hospital_with_withdrawals_is_a
     federation.hub.kubectl("apply", "-f", "-", manifest=shortened_job(rounds={"count": 1}, training={"localSteps": 1}))
 
     approve(federation, north)
+    approve(federation, federation.sites["west"])
 
     status = federation.wait_for_end(JOB)
     assert ended(status) == "Completed", status
