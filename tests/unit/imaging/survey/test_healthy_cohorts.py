@@ -75,7 +75,6 @@ def test_masks_that_the_pattern_misses_do_not_make_a_cohort_healthy(tmp_path):
 @pytest.mark.parametrize(
     ("write", "name"),
     [
-        (nnunet_without_masks, "labelsTr/case_0_seg.nii.gz"),
         (nnunet_without_masks, "outlines/case_0.nii.gz"),
         (nnunet_without_masks, "labelsTr.zip"),
         (only_scans, "masks.zip"),
@@ -89,6 +88,14 @@ def test_masks_that_are_not_read_do_not_make_a_cohort_healthy(write, name, tmp_p
     (tmp_path / "mask.nii.gz").replace(root / name)
     sites.describe(root, missingMasks="empty")
     assert survey(root).inspection.problems == {"LabelMissing": len(sites.NAMES)}
+
+
+def test_a_misnamed_mask_stops_a_cohort_that_would_count_as_healthy(tmp_path):
+    root = nnunet_without_masks(tmp_path)
+    sites.save(root / "labelsTr/case_0_seg.nii.gz", sites.liver())
+    sites.describe(root, missingMasks="empty")
+    with pytest.raises(RefusedError, match="named after no scan"):
+        survey(root)
 
 
 @pytest.mark.parametrize("write", [nnunet_without_masks, only_scans])

@@ -30,8 +30,6 @@ COVERED_AS_A_WHOLE = {
         "lesion_definition",
         "presence",
         "validation_revision",
-        "rounded_norm",
-        "missing_bits",
     },
     # This never leaves; see tests/attacks/test_false_alarms.py.
     "GroupSize": {"patients", "beyond_regions", "smallest_difference", "unscored_cases", "unscored_patients"},
