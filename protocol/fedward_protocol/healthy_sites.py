@@ -18,7 +18,7 @@ MAX_SHARE = 1 / 8
 
 def weighs_by_findings(plan: Plan) -> bool:
     """Return whether a job takes a weighted mean of models that several sites train on masks, without noise."""
-    if plan.data.targets or plan.data.is_unlabelled or is_private(plan):
+    if not plan.data.learns_from_masks or is_private(plan):
         return False
     return plan.rounds.count > 0 and len(plan.training_sites) > 1 and plan.aggregation.uses_weights
 

@@ -74,7 +74,8 @@ def save_job(job: JobFile, file: Path) -> str:
 def _with_initial_targets(job: JobFile) -> JobFile:
     """Name the classes of `model.initial`, which a hub cannot read from the weights on a volume."""
     targets = job.earlier.plan.data.targets if job.earlier else None
-    if not (targets and job.job.spec.data.targets) or job.job.spec.training.initial_targets:
+    data = job.job.spec.data
+    if not targets or data.learns_from_masks or data.is_unlabelled or job.job.spec.training.initial_targets:
         return job
     spec = given_fields(job.job.spec)
     named = [{"name": target.name, "classes": list(target.classes or ())} for target in targets]

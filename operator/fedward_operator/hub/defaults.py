@@ -51,7 +51,7 @@ def _has_direction(spec: FederatedJobSpec) -> bool:
 def data_of(spec: FederatedJobSpec) -> Data:
     """Return a job's `data` section, in which a program's labels have the numbers of `training.initialOutputs`."""
     outputs = spec.training.initial_outputs
-    if not (spec.model.script and outputs) or spec.data.label_values or spec.data.targets or spec.data.is_unlabelled:
+    if not (spec.model.script and outputs) or spec.data.label_values or not spec.data.learns_from_masks:
         return spec.data
     numbers = number_by_outputs(spec.data.region_names, outputs)
     values = tuple(LabelValue(region=region, value=value) for region, value in numbers.items())

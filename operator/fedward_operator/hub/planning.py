@@ -364,7 +364,8 @@ def _keeps_last_model(spec: FederatedJobSpec, plan: Plan) -> bool:
 
     The AUC of a usual validation set would pick the luckiest round, which is worse than the last.
     """
-    if not (plan.model.is_built_in and plan.data.targets and plan.rounds.count):
+    task = plan.model.built_in_task
+    if not (task and task.has_targets and plan.rounds.count):
         return False
     if spec.evaluation.metric or plan.rounds.patience is not None or plan.model.initial is not None:
         return False

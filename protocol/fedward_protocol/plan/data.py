@@ -240,6 +240,11 @@ class Data(Frozen):
         return self.format == UNLABELLED
 
     @property
+    def learns_from_masks(self) -> bool:
+        """Whether the ground truth is masks, and neither columns nor nothing. This describes a program's job too."""
+        return not self.targets and not self.is_unlabelled
+
+    @property
     def names_labels(self) -> bool:
         """Whether the job asks for masks or classes, whatever its task is."""
         return bool(self.regions or self.targets or self.lesion)
