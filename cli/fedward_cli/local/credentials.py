@@ -17,7 +17,7 @@ from fedward_cli.local.ancestry import adopt_cohorts
 from fedward_cli.local.cohorts import ensure_key
 from fedward_operator.site.job_tokens import job_token
 from fedward_operator.site.starting_terms import MIN_CASES, under_starting_terms
-from fedward_protocol.job_token import read, sign
+from fedward_protocol.job_token import TokenSubject, read, sign
 from fedward_protocol.pki import Authority, Credentials, Identity, aggregator_name, gateway_name
 from fedward_protocol.plan import Plan
 
@@ -48,10 +48,15 @@ def with_starting_terms(job: JobFile, folder: Folder) -> JobFile:
             continue
         sections = (document["spec"], *document["spec"]["datasets"])
         has_min_cases = any("minCases" in (section.get("privacy") or {}) for section in sections)
-        token = read(folder.job_token(site).read_bytes())
+        token = _read_stored_token(folder.job_token(site).read_bytes())
         spec = under_starting_terms(policies[site].spec, token, defaulted=() if has_min_cases else (MIN_CASES,))
         policies[site] = policies[site].model_copy(update={"spec": spec})
     return replace(job, policies=policies)
+
+
+def _read_stored_token(envelope: bytes) -> TokenSubject:
+    """Read a run's last job token, which the first release stored under the key "order"."""
+    return read(envelope.replace(b'{"order":', b'{"token":', 1))
 
 
 def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator: str, now: datetime) -> None:
