@@ -90,5 +90,6 @@ nav:
           - Changelog: reference/changelog.md
           - Contributing: project/contributing.md
           - Tests: project/tests.md
+          - Samples of stored formats: project/stored-samples.md
           - Further benchmarks: project/benchmarks.md
           - Report a vulnerability: project/security.md

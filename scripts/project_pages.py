@@ -17,6 +17,7 @@ _PAGES = {
     "SECURITY.md": "project/security.md",
     "bench/README.md": "project/benchmarks.md",
     "tests/README.md": "project/tests.md",
+    "tests/stored/README.md": "project/stored-samples.md",
 }
 """Each document's path in the repository, and in the site."""
 _DOCUMENTS = {page: document for document, page in _PAGES.items()}

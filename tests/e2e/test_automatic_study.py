@@ -313,8 +313,8 @@ def test_the_approval_outlasts_its_job_and_only_a_hospital_with_withdrawals_is_a
     (scans / "opt-out.txt").write_text("\n".join(f"case{number}" for number in range(10)))
     federation.hub.kubectl("apply", "-f", "-", manifest=shortened_job(rounds={"count": 1}, training={"localSteps": 1}))
 
+    approve(federation, federation.sites["west"])  # north notices the withdrawals once the job has started
     approve(federation, north)
-    approve(federation, federation.sites["west"])
 
     status = federation.wait_for_end(JOB)
     assert ended(status) == "Completed", status

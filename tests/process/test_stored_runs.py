@@ -111,6 +111,7 @@ def test_a_stopped_run_of_three_unequal_sites_keeps_its_aggregation(name, is_sec
 
 def test_noisy_scores_and_subgroups_stay_the_same_and_stay_spent(tmp_path):
     folder = Folder(runs.restore("run-of-folders", "0.4.0-noisy", tmp_path))
+    runs.keep_data_unchanged(folder.out)
     command = frozen.expected(tmp_path)["command"]
     written = runs.stored_result(folder.out)
     logged = verify(folder.audit("north"))
@@ -151,6 +152,10 @@ def test_more_rounds_keep_a_coarse_profile_and_send_no_covariance(release, cases
 @pytest.mark.parametrize("name", mostly_thorough(frozen.samples("comparison"), "0.7.0", "0.12.0"))
 def test_a_comparison_keeps_its_scores_and_the_missing_trainings_get_the_same_test_cases(name, tmp_path):
     out = runs.restore("comparison", name, tmp_path)
+    runs.keep_data_unchanged(out)
+    if name != "0.12.0":  # earlier digests of a pool cover its paths, which the restoring has changed
+        for digest in out.glob("runs/pooled-*/run/data-digests/pooled"):
+            digest.unlink()
     then = frozen.expected(tmp_path)
 
     fedward(*then["command"])

@@ -1,6 +1,7 @@
 """Restore the samples that contain local runs."""
 
 import json
+from datetime import UTC, datetime
 
 from tests.stored import frozen
 
@@ -18,6 +19,13 @@ def restore(kind, name, folder):
     frozen.restore(kind, name, folder)
     frozen.relocate(kind, name.removesuffix("-stopped"), folder, *_FILES_WITH_PATHS)
     return folder / "out"
+
+
+def keep_data_unchanged(out):
+    """Date the finished runs in a folder after their restored data, because some record only times and no digest."""
+    for path in out.rglob("result.json"):
+        now = datetime.now(UTC).isoformat()
+        path.write_text(json.dumps(json.loads(path.read_text("utf-8")) | {"startedAt": now, "finishedAt": now}))
 
 
 def stored_result(out):
