@@ -8,7 +8,7 @@ from tests.studies.factors import Study
 from tests.studies.judge import Run, faults_of
 from tests.studies.running import runner_in
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.linux]
+pytestmark = [pytest.mark.process, pytest.mark.extended, pytest.mark.torch, pytest.mark.linux]
 
 STUDIES = (
     Study("program", protection="noise"),

@@ -19,6 +19,8 @@ from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import SEGMENTATION
 
+pytestmark = pytest.mark.extended  # a slow guard against lost patients and opt-outs
+
 HEADER = ["patient", "split", "diagnosis", "image", "remark"]
 PATIENTS = {
     "Müller": ("training", "bösartig"),
