@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from tests.studies.jobs import MIN_CASES, PROTECTIONS, write_job
 
+from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import load_job
 
@@ -53,7 +54,9 @@ ALSO_DIFFERS = {
     ("head-neck", "private"): ("training.normalization.*",),  # ε does not cover the statistics behind a CT window
     ("skin", "policy"): ("data.targets.0.classes",),  # no site has enough patients to name the class df
 }
-CASES = [(name, each) for name in DATASETS for each in MAY_DIFFER if not (each == "secure" and name in FEW_SITES)]
+CLASSIFIED = [name for name, target in DATASETS.items() if target]
+REFUSED = {*((name, "secure") for name in FEW_SITES), *((name, "noise") for name in CLASSIFIED)}
+CASES = [(name, each) for name in DATASETS for each in MAY_DIFFER if (name, each) not in REFUSED]
 
 
 def sites_in(dataset):
@@ -109,3 +112,9 @@ def test_a_protection_changes_only_its_own_fields(plan, dataset, protection):
 
     assert protected != plain
     assert not unexpected
+
+
+@pytest.mark.parametrize("dataset", CLASSIFIED)
+def test_a_linear_head_under_a_noisy_filter_is_refused(plan, dataset):
+    with pytest.raises(InputError, match="differentialPrivacy"):
+        plan(dataset, "noise")
