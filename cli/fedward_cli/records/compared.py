@@ -35,6 +35,8 @@ class ComparedScore(Record):
         is_held_out_set: whether the split "external" has patients who are not those of another hospital.
         by_fold: the score on each fold's test patients, by the fold's number; a fold without a score is left out.
         overlap: "found" if a compared model has seen patients of the split, or "unknown" if one may have.
+        decisions: a classifier's "sensitivity" and "specificity" for each class; only for all sites together.
+        label: the class that one of these `decisions` is about.
     """
 
     variant: str
@@ -59,3 +61,5 @@ class ComparedScore(Record):
     is_held_out_set: bool = Field(default=False, exclude_if=lambda value: not value)
     by_fold: dict[int, Value] = Field(default={}, exclude_if=lambda value: not value)
     overlap: OverlapState | None = Field(None, exclude_if=lambda value: value is None)
+    decisions: tuple[ComparedScore, ...] = Field((), exclude_if=lambda value: not value)
+    label: str = Field("", exclude_if=lambda value: not value)

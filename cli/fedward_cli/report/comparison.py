@@ -184,6 +184,7 @@ class RunComparison:
             write_scores(out / "paired.csv", self._paired.shown)
         else:
             (out / "paired.csv").unlink(missing_ok=True)
+            (out / "paired-decisions.csv").unlink(missing_ok=True)
         details = [self._details(split) for split in SPLITS if self._having(split)]
         page = out / "comparison.html"
         write_file(page, render("comparison.html", comparison=self, details=details))

@@ -51,10 +51,12 @@ def curves_of(paired: PairedScores) -> list[Curve]:
 
 
 def draw_scores(paired: PairedScores, tables: SplitTables) -> str:
-    """Draw a forest plot of the scores, and one of their differences. A secondary metric gets both plots too."""
+    """Draw a forest plot of the scores, and one of their differences. Further metrics get both plots too."""
     blocks = [tables.scores]
     if secondary := [each.secondary for each in tables.scores if each.secondary]:
         blocks.append(secondary)
+    if len(tables.decisions.rows) == len(tables.scores):  # several classes would fill pages
+        blocks += zip(*(each.decisions for each in tables.scores), strict=True)
     columns = 2 if any(each.difference is not None for each in tables.scores) else 1
     lines = max(2, *(len(textwrap.wrap(each.title, _TITLE_WIDTH)) for each in tables.scores))
     height = sum(1.2 + 0.19 * lines * len(scores) for scores in blocks)

@@ -31,10 +31,11 @@ class CaseKey(NamedTuple):
 
 
 class Prediction(NamedTuple):
-    """A classifier's probability of one class, and whether the case has that class."""
+    """A classifier's probability of one class, whether the case has that class, and whether it is predicted."""
 
     probability: float
     is_positive: bool
+    is_predicted: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,8 +138,9 @@ def _contents_of_patients(scans: CaseScores, contents: Mapping[str, str]) -> dic
 def _cases(scores: CaseScores, split: Split, site: str) -> Iterator[ScoredCase]:
     predictions: list[dict[str, Prediction]] = [{} for _ in scores.cases]
     for name, known in scores.predictions().items():
-        for position, probability, is_positive in zip(known.patients, known.scores, known.is_positive, strict=True):
-            predictions[position][name] = Prediction(float(probability), bool(is_positive))
+        columns = (known.patients, known.scores, known.is_positive, known.is_predicted)
+        for position, probability, is_positive, is_predicted in zip(*columns, strict=True):
+            predictions[position][name] = Prediction(float(probability), bool(is_positive), bool(is_predicted))
     for position, patient in enumerate(scores.patients):
         values = {metric_name(name): column[position] for name, column in scores.values.items()}
         labels = {region: column[position] for region, column in (scores.drawn or {}).items()}

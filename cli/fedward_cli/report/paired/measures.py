@@ -83,15 +83,14 @@ def measure_auc(runs: Iterable[Sequence[tuple[Patient, ScoredCase]]]) -> Measure
 
 def _by_class(cases: Sequence[tuple[Patient, ScoredCase]], patients: Sequence[Patient]) -> dict[str, Predictions]:
     numbers = {patient: number for number, patient in enumerate(patients)}
-    by_class: dict[str, list[tuple[float, bool, int]]] = defaultdict(list)
+    by_class: dict[str, list[tuple[float, bool, bool, int]]] = defaultdict(list)
     for patient, case in cases:
         for name, prediction in case.predictions.items():
             by_class[name].append((*prediction, numbers[patient]))
     classes = {}
     for name, rows in by_class.items():
-        probabilities, is_positive, owners = map(np.array, zip(*rows, strict=True))
-        no_decisions = np.zeros_like(is_positive)
-        classes[name] = Predictions(probabilities, is_positive, no_decisions, owners)
+        probabilities, is_positive, is_predicted, owners = map(np.array, zip(*rows, strict=True))
+        classes[name] = Predictions(probabilities, is_positive, is_predicted, owners)
     return classes
 
 

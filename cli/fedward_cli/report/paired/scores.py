@@ -13,6 +13,7 @@ from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.records.scores import OverlapState
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
+from fedward_cli.report.paired.decisions import right_decisions
 from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.matching import has_changed, with_common_keys
 from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
@@ -96,6 +97,7 @@ class PairedScores:
         self._common = self._common_cases()
         self.metric = self._metric()
         self._values = self._covered_values()
+        self._decisions = right_decisions(self._cases_in_runs())
         self.shown = tuple(self._scores())
         self.scores = tuple(each for each in self.shown if each.metric == self.metric)
         self.healthy = tuple(each for each in self.shown if each.metric != self.metric)
@@ -212,13 +214,15 @@ class PairedScores:
     def _is_auc(self) -> bool:
         return self.metric == AUC and any(case.predictions for case in self._common.values())
 
+    def _cases_in_runs(self) -> dict[CaseKey, list[ScoredCase]]:
+        return {key: [self._cases[run.folder][key] for run in self.runs] for key in self._common}
+
     def _covered_values(self) -> dict[str, ByRun]:
         """Return the cases' values of the main and the secondary metric. No single case has an AUC."""
         if not self._common:
             return {}
         metric = ACCURACY if self._is_auc else self.metric
-        cases = {key: [self._cases[run.folder][key] for run in self.runs] for key in self._common}
-        coverage = Coverage(metric, self.runs[0].result, cases)
+        coverage = Coverage(metric, self.runs[0].result, self._cases_in_runs())
         if coverage.unequal:
             self.warnings.append(
                 f"All rows leave out {plural(coverage.unequal, 'case')} for which only some runs have the score "
@@ -253,9 +257,11 @@ class PairedScores:
         if secondary and not self._is_auc and self._values[self.metric].keys().isdisjoint(keys):
             yield from secondary.values()  # all these patients are healthy
             return
+        by_class = [] if site else [self._rows(metric, keys, split, site, label) for metric, label in self._decisions]
         for variant in self._variants:
             if variant in main:
-                yield main[variant].model_copy(update={"secondary": secondary.get(variant)})
+                decisions = tuple(rows[variant] for rows in by_class if variant in rows)
+                yield main[variant].model_copy(update={"secondary": secondary.get(variant), "decisions": decisions})
             elif not site:
                 self.warnings.append(
                     f"{variant} has no finite {self.metric} on the {split_term(split, self.runs[0].result)} cases."
@@ -273,9 +279,11 @@ class PairedScores:
             return f"{cause} Add an external site that has the missing class."
         return f"{cause} Hold out more patients (--test-fraction), or add patients of the missing class."
 
-    def _rows(self, metric: str, keys: Sequence[CaseKey], split: Split, site: str) -> dict[str, ComparedScore]:
-        """Return one metric on some cases, for each variant that has it."""
-        measured = {variant: self._measure(metric, runs, keys) for variant, runs in self._variants.items()}
+    def _rows(
+        self, metric: str, keys: Sequence[CaseKey], split: Split, site: str, label: str = ""
+    ) -> dict[str, ComparedScore]:
+        """Return one metric on some cases, for each variant that has it. `label` is the class of a decision."""
+        measured = {variant: self._measure(metric, runs, keys, label) for variant, runs in self._variants.items()}
         reference = measured.get(self.reference)
         held_out = {each.name for run in self.runs for each in run.result.sites if each.is_held_out_set}
         is_held_out_set = any(self._common[key].site in held_out for key in keys)
@@ -292,6 +300,7 @@ class PairedScores:
                 split=split,
                 site=site,
                 metric=metric,
+                label=label and runs[0].result.label_name(label),
                 value=fmean(own.seeds),
                 value_low=own.estimate.low,
                 value_high=own.estimate.high,
@@ -306,7 +315,7 @@ class PairedScores:
                 cpu_seconds=fmean(times) if times else None,
                 folds=self.folds,
                 is_held_out_set=split == "external" and is_held_out_set,
-                by_fold=self._by_fold(metric, runs, keys),
+                by_fold=self._by_fold(metric, runs, keys, label),
                 overlap=self._overlap(split),
             )
         return rows
@@ -322,24 +331,26 @@ class PairedScores:
             return "found"
         return "unknown" if "unknown" in of_runs else None
 
-    def _by_fold(self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey]) -> dict[int, float]:
+    def _by_fold(self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey], label: str) -> dict[int, float]:
         """Return a variant's score on each fold's share of some cases, averaged over the seeds."""
         scores = {}
         for fold in range(1, (self.folds or 0) + 1):
             tested = [key for key in keys if self._cases[runs[0].folder][key].fold == fold]
-            if tested and (measured := self._measure(metric, runs, tested)):
+            if tested and (measured := self._measure(metric, runs, tested, label)):
                 scores[fold] = fmean(measured.seeds)
         return scores
 
-    def _measure(self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey]) -> Measured | None:
+    def _measure(
+        self, metric: str, runs: Sequence[Trained], keys: Sequence[CaseKey], label: str = ""
+    ) -> Measured | None:
         """Score the runs of one variant on some cases. All runs group the cases into patients as the first does."""
         patients = {key: (key.data, self._common[key].patient) for key in keys}
         if metric == AUC and self._is_auc:
             return measure_auc([(patients[key], self._cases[run.folder][key]) for key in keys] for run in runs)
-        values = self._values[metric]
+        values = self._decisions[metric, label] if label else self._values[metric]
         positions = map(self.runs.index, runs)
         by_run = ([(patients[key], values[key][position]) for key in keys if key in values] for position in positions)
-        return measure_mean(by_run, _limits(metric, runs[0].result))
+        return measure_mean(by_run, (0.0, 1.0) if label else _limits(metric, runs[0].result))
 
 
 def _has_one_class(cases: Iterable[ScoredCase]) -> bool:

@@ -37,6 +37,8 @@ _OVERLAP = {
     ),
     "unknown": "Overlap with a model's training data could not be ruled out.",
 }
+_MAX_PRINTED_DECISIONS = 20
+"""A longer table of sensitivities and specificities is only on the page and in its file."""
 _AFTER_SEEDS = ("value_low", "value_high")
 """These columns follow the seeds, because programs read the earlier ones by position."""
 _OF_SECONDARY = ("metric", "value", "value_low", "value_high", "difference", "low", "high", "patients")
@@ -51,6 +53,7 @@ class SplitTables:
         scores: those of all sites together, one for each row of `overall`.
         overall: a row for each variant.
         by_site: the variants' scores on each site's own patients; empty if the split has one site.
+        decisions: a classifier's sensitivity and specificity, with a row for each class and variant.
         caution: a sentence that applies to this split; empty if there is none.
     """
 
@@ -59,6 +62,7 @@ class SplitTables:
     scores: Sequence[ComparedScore]
     overall: Table
     by_site: Table
+    decisions: Table
     caution: str
 
 
@@ -75,7 +79,9 @@ def tables_of(scores: Sequence[ComparedScore], counted: str, subject: str = "tra
         of_sites = [each for each in scores if each.site and (each.split, each.metric) == (split, first.metric)]
         caution = " ".join(_cautions(overall, counted))
         heading = heading_of(max(overall, key=lambda each: each.patients), counted)
-        yield SplitTables(split, heading, overall, _overall(overall, subject), _by_site(overall, of_sites), caution)
+        by_site = _by_site(overall, of_sites)
+        decisions = _decisions(overall, subject)
+        yield SplitTables(split, heading, overall, _overall(overall, subject), by_site, decisions, caution)
 
 
 def heading_of(score: ComparedScore, counted: str) -> str:
@@ -109,7 +115,8 @@ def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
         )
     if first.rare_classes:
         yield wording.too_rare(first.rare_classes, counted)
-    shown = [each for score in scores for each in (score, score.secondary) if each and not each.rare_classes]
+    shown = [each for score in scores for each in (score, score.secondary, *score.decisions) if each]
+    shown = [each for each in shown if not each.rare_classes and each.label not in first.rare_classes]
     if few := [each for each in shown if each.patients < FEWEST_PATIENTS]:
         yield f"There is no CI for {_title(few[0])}, which is based on fewer than {FEWEST_PATIENTS} {counted}s."
     if equal := [each for each in shown if each not in few and each.difference is not None and each.low is None]:
@@ -132,6 +139,8 @@ def summary_parts(splits: Iterable[SplitTables]) -> Iterator[str | Table]:
     for tables in splits:
         has_intervals |= any(each.low is not None for each in tables.scores)
         yield from ("", tables.heading, tables.overall)
+        if 0 < len(tables.decisions.rows) <= _MAX_PRINTED_DECISIONS:
+            yield from ("", tables.decisions)
         if tables.caution:
             yield tables.caution
     if has_intervals:
@@ -141,14 +150,17 @@ def summary_parts(splits: Iterable[SplitTables]) -> Iterator[str | Table]:
 def write_scores(path: Path, scores: Sequence[ComparedScore], healthy: Sequence[ComparedScore] = ()) -> None:
     """Write the scores as CSV, unrounded, with columns for each seed, for the secondary metric and for each fold.
 
-    The rows `healthy` have another metric, so they go into a second file, whose name ends in `-healthy`.
+    Rows of other metrics go into further files. Their names end in `-healthy` for the rows `healthy`, and in
+    `-decisions` for a classifier's sensitivities and specificities.
     """
     _write_rows(path, scores)
-    second = path.with_stem(f"{path.stem}-healthy")
-    if healthy:
-        _write_rows(second, healthy)
-    else:
-        second.unlink(missing_ok=True)
+    decisions = [each for score in scores for each in score.decisions]
+    for ending, rows in (("healthy", healthy), ("decisions", decisions)):
+        further = path.with_stem(f"{path.stem}-{ending}")
+        if rows:
+            _write_rows(further, rows)
+        else:
+            further.unlink(missing_ok=True)
 
 
 def _fold_numbers(scores: Sequence[ComparedScore]) -> range:
@@ -159,7 +171,8 @@ def _fold_numbers(scores: Sequence[ComparedScore]) -> range:
 def _write_rows(path: Path, scores: Sequence[ComparedScore]) -> None:
     folds = _fold_numbers(scores)
     seeds = sorted({seed for score in scores for seed in score.seeds})
-    left_out = ("seeds", "rare_classes", "secondary", "folds", "by_fold", "is_held_out_set", "overlap", *_AFTER_SEEDS)
+    left_out = ["seeds", "rare_classes", "secondary", "folds", "by_fold", "is_held_out_set", "overlap", *_AFTER_SEEDS]
+    left_out += ("decisions",) if any(score.label for score in scores) else ("decisions", "label")
     fields = [name for name in ComparedScore.model_fields if name not in left_out]
 
     def row(score: ComparedScore) -> list[object]:
@@ -198,7 +211,6 @@ def _is_private(result: Result) -> bool:
 
 def _overall(scores: Sequence[ComparedScore], subject: str) -> Table:
     first = scores[0]
-    reference = next((each.title for each in scores if each.variant == first.reference), first.reference)
     seeds = sorted({seed for score in scores for seed in score.seeds})
     has_several_seeds = any(len(score.seeds) > 1 for score in scores)
     header = [
@@ -206,7 +218,7 @@ def _overall(scores: Sequence[ComparedScore], subject: str) -> Table:
         _title(first),
         "each seed",
         "each fold",
-        f"minus {reference} (95% CI)",
+        _minus_reference(scores),
         _title(first.secondary) if first.secondary else "",
         "steps",
         "CPU minutes",
@@ -229,6 +241,26 @@ def _overall(scores: Sequence[ComparedScore], subject: str) -> Table:
     return Table(header[:columns], [row[:columns] for row in rows]).without_empty_columns()
 
 
+def _minus_reference(scores: Sequence[ComparedScore]) -> str:
+    name = scores[0].reference
+    title = next((each.title for each in scores if each.variant == name), name)
+    return f"minus {title} (95% CI)"
+
+
+def _decisions(scores: Sequence[ComparedScore], subject: str) -> Table:
+    found = {(each.label, each.variant, each.metric): each for score in scores for each in score.decisions}
+    rows = []
+    for label in dict.fromkeys(label for label, _, _ in found):
+        for score in scores:
+            row = [score.title, label]
+            for metric in ("sensitivity", "specificity"):
+                own = found.get((label, score.variant, metric))
+                row += [value_text(own), difference_text(own)] if own else [UNKNOWN, ""]
+            rows.append(row)
+    minus = _minus_reference(scores)
+    return Table([subject, "class", "sensitivity", minus, "specificity", minus], rows).without_empty_columns()
+
+
 def _by_site(overall: Sequence[ComparedScore], of_sites: Sequence[ComparedScore]) -> Table:
     sizes = {each.site: each.patients for each in of_sites}
     values = {(each.variant, each.site): each.value for each in of_sites}
@@ -246,6 +278,8 @@ def _secondary(score: ComparedScore) -> str:
 
 
 def _title(score: ComparedScore) -> str:
+    if score.label:
+        return f"{score.metric} for {score.label}"
     return "false-positive rate" if score.metric == FALSE_ALARMS else wording.title(score.metric)
 
 

@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 import numpy as np
 import pytest
 from scipy import stats
-from sklearn.metrics import accuracy_score, roc_auc_score
+from sklearn.metrics import accuracy_score, recall_score, roc_auc_score
 from tests.unit.cli import runs
 from tests.unit.cli.report.graded_runs import draw, plan_of
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network, two_organs, write_dataset
@@ -21,7 +21,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import BASELINES, Baselines, ComparedScore, SiteResult, read_baselines, write_record
 from fedward_cli.records.result import Classification, Segmentation
 from fedward_cli.report.paired.scores import PairedScores, Trained
-from fedward_cli.report.paired.tables import tables_of, value_text, write_scores
+from fedward_cli.report.paired.tables import difference_text, summary_lines, tables_of, value_text, write_scores
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
@@ -276,6 +276,43 @@ def test_classifiers_have_the_accuracy_of_their_decision_rule_beside_the_auc(tmp
         assert score.value_low < auc < score.value_high
         wilson = stats.binomtest(sum(called == labels), len(labels)).proportion_ci(method="wilson")
         assert (score.secondary.value_low, score.secondary.value_high) == pytest.approx(tuple(wilson))
+
+
+@pytest.mark.parametrize(("counts", "threshold"), [((19, 19, 19), None), ((30, 39), 0.6)])
+def test_classifiers_are_paired_in_the_sensitivity_and_specificity_of_each_class(tmp_path, counts, threshold):
+    paired, drawn = classifiers(tmp_path, counts, threshold)
+    write_scores(tmp_path / "scores.csv", paired.scores)
+    rows = csv.DictReader((tmp_path / "scores-decisions.csv").read_text("utf-8-sig").splitlines())
+    written = {(row["label"], row["metric"]): row for row in rows if row["variant"] == "second"}
+    classes = {"oval": 1} if threshold else {"round": 0, "oval": 1, "square": 2}
+    assert len(written) == 2 * len(classes)
+
+    labels = drawn[0][0]
+    first, second = (each >= threshold if threshold else each.argmax(axis=1) for _, each in drawn)
+    for (name, metric), row in written.items():
+        truth, of_first, of_second = (each == classes[name] for each in (labels, first, second))
+        side = metric == "sensitivity"
+        assert float(row["value"]) == pytest.approx(recall_score(truth, of_second, pos_label=side))
+        right = [(each == truth)[truth == side].astype(float) for each in (of_second, of_first)]
+        assert int(row["patients"]) == len(right[0])
+        assert float(row["difference"]) == pytest.approx(right[0].mean() - right[1].mean())
+        # The interval is that of the paired t-test, extended towards the longer tail.
+        student = stats.ttest_rel(*right).confidence_interval()
+        extensions = (student.low - float(row["low"]), float(row["high"]) - student.high)
+        assert min(extensions) == pytest.approx(0, abs=1e-3)
+
+
+def test_the_terminal_and_the_figure_show_the_paired_sensitivity_and_specificity(tmp_path):
+    from fedward_cli.local.compare import figures
+
+    paired, _ = classifiers(tmp_path, (30, 19), 0.2)
+    (tables,) = tables_of(paired.scores, "patient")
+    differences = [difference_text(each) for each in paired.scores[1].decisions]
+    figure = set(ElementTree.fromstring(figures.draw_scores(paired, tables)).itertext())
+
+    assert len(set(differences)) == 2
+    assert set(differences) <= figure
+    assert any(all(each in line for each in differences) for line in summary_lines([tables]))
 
 
 def test_more_seeds_do_not_narrow_the_interval_of_an_auc(tmp_path):
