@@ -16,7 +16,6 @@ from fedward_cli.jobs.findings import DataFinding, by_cause, of_notices
 from fedward_cli.report.class_table import TABULATED, class_table
 from fedward_cli.report.comparison import short_names
 from fedward_cli.report.table import Table
-from fedward_imaging.datasets.cases import Notice
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.near_duplicates.cases import SiteCase, notices_between_sites, pairs_of_sites
 from fedward_imaging.datasets.refusals import at_site, descriptions_for
@@ -26,6 +25,7 @@ from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.comparison import Difference, compare_sites
 from fedward_protocol.datasets.inspection import Inspection
+from fedward_protocol.findings import SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -113,9 +113,9 @@ def check_folders(
         except RefusedError as refused:
             shown = at_site(refused)
             remedy = shown.remedy or "fix this and check again; no case can be used until then"
-            problem = Notice(refused.reason, 0, shown.cause, remedy, setting=descriptions_for(refused))
+            problem = SiteFinding.of(refused.reason, 0, shown.cause, remedy, hint=descriptions_for(refused))
             if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (advice := _parent_advice(folder)):
-                problem = Notice(refused.reason, 0, shown.cause, advice)
+                problem = SiteFinding.of(refused.reason, 0, shown.cause, advice)
             surveys[folder] = Survey(Inspection(), None, [], [problem])
     statistics = {str(folder): each.statistics for folder, each in surveys.items() if each.statistics}
     # A column that lists findings has become a target for each.
@@ -154,6 +154,21 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
         "account": asdict(found.account) if found.account else None,
         "optedOut": found.opted_out,
         "setAside": found.set_aside,
-        "problems": list(map(asdict, found.problems)),
-        "warnings": list(map(asdict, found.notices)),
+        "problems": list(map(_finding_document, found.problems)),
+        "warnings": list(map(_finding_document, found.notices)),
+    }
+
+
+def _finding_document(found: SiteFinding) -> dict[str, Any]:
+    return {
+        "code": found.code,
+        "count": found.count,
+        "message": found.message,
+        "remedy": found.remedy,
+        "cases": found.cases,
+        "setting": found.hint,
+        "alternatives": found.finding.alternatives,
+        "is_about_unread_file": found.is_about_unread_file,
+        "misread_targets": found.misread_targets,
+        "needs_action": found.finding.needs_action,
     }

@@ -6,13 +6,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.splits.patients import with_common_patients
 from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_imaging.survey.classes import class_notices, count_classes
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import compare_classes
+from fedward_protocol.findings import SiteFinding
 from fedward_protocol.spreadsheets import copied_csv
 
 
@@ -77,7 +78,9 @@ class Classes:
         copy = find_classified(target, dict.fromkeys(self.folder.targets, ()))
         return _compared(copy.cases) == _compared(cases)
 
-    def notices(self, parts: Mapping[str, Sequence[Case]], targets: Sequence[str] | None = None) -> Iterator[Notice]:
+    def notices(
+        self, parts: Mapping[str, Sequence[Case]], targets: Sequence[str] | None = None
+    ) -> Iterator[SiteFinding]:
         """Yield warnings about classes that are rare in one of the new datasets, or that some of them lack.
 
         `parts` holds the cases of each new dataset, by its name. `targets` defaults to all of the dataset.
@@ -88,9 +91,9 @@ class Classes:
             members = [(case, case.patient or case.name) for case in cases]
             counts[name] = count_classes(targets, members, min_cases=0)
             for notice in class_notices(targets, members, min_cases=0):
-                yield replace(notice, message=f"at {name}, {notice.message}")
+                yield notice.changed(message=f"at {name}, {notice.message}")
         for difference in compare_classes(counts, targets):
-            yield Notice(difference.code, len(difference.sites), difference.message, difference.remedy)
+            yield SiteFinding.of(difference.code, len(difference.sites), difference.message, difference.remedy)
 
 
 def _compared(cases: Sequence[Case]) -> list[tuple[str, str, str]]:

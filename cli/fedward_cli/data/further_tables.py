@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Notice
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.refusals import at_site
 from fedward_imaging.datasets.tables.scan_rows import ScanRows
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.spreadsheets import copied_csv
 
@@ -30,11 +30,11 @@ def write_further_tables(tables: Sequence[ScanRows], cases: Sequence[Case], targ
         next(path for path in _places(found, target) if not path.exists()).write_bytes(text.encode())
 
 
-def uncopied_table_notices(faults: Mapping[Path, RefusedError]) -> Iterator[Notice]:
+def uncopied_table_notices(faults: Mapping[Path, RefusedError]) -> Iterator[SiteFinding]:
     """Warn about the tables whose rows cannot be assigned to the sites."""
     for path, refused in faults.items():
         shown = at_site(refused)
-        yield Notice(NoticeCode.FILES_UNUSED, 1, f"{path.name} is not copied: {shown.cause}", shown.remedy)
+        yield SiteFinding.of(Code.FILES_UNUSED, 1, f"{path.name} is not copied: {shown.cause}", shown.remedy)
 
 
 def _places(found: ScanRows, target: Path) -> Iterator[Path]:

@@ -21,7 +21,7 @@ from fedward_imaging.survey import Survey
 from fedward_imaging.survey.measurements import mask_of
 from fedward_imaging.survey.slices import draw_slices
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.text import listed
 
 
@@ -65,7 +65,7 @@ def _chosen(found: Survey, most: int) -> list[str]:
     """
     names = [case.name for case, _ in found.sides]
     spread = names[:: max(1, len(names) // most)]
-    rarest_first = sorted((each.cases for each in found.notices if each.code != NoticeCode.NEAR_COPIES), key=len)
+    rarest_first = sorted((each.cases for each in found.notices if each.code != Code.NEAR_COPIES), key=len)
     turns = chain.from_iterable(zip_longest(*rarest_first, spread))
     usable = set(names)
     chosen = [name for name in dict.fromkeys(turns) if name in usable][:most]

@@ -20,7 +20,7 @@ from fedward_cli.data.unlabelled_scans import deal_unlabelled_scans, find_unlabe
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
-from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, Case, Folder
 from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
 from fedward_imaging.datasets.patient_patterns import find_patient
@@ -32,8 +32,8 @@ from fedward_imaging.progress import phase
 from fedward_imaging.survey.classes import classes_beside
 from fedward_imaging.survey.site import problems_of
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.pools import is_pool
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
@@ -76,8 +76,8 @@ class SplitResult:
     """
 
     parts: dict[str, Part]
-    left_out: list[Notice]
-    notices: list[Notice]
+    left_out: list[SiteFinding]
+    notices: list[SiteFinding]
     targets: tuple[str, ...] = ()
     declared_test_cases: int = 0
     are_targets_certain: bool = True
@@ -196,9 +196,9 @@ def split_dataset(
     if classes and are_targets_certain and skew is None:  # a skew is meant to make classes rare at some sites
         notices += classes.notices(groups, own_targets)
     copied = {case.name for scans in dealt.values() for case in scans}
-    notices += notice_about(
+    notices += finding_about(
         sorted(copied),
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "scans without a mask or a class are copied, but no job with labels uses them",
         'Label them. If a scan without a mask shows nothing, set "missingMasks": "empty" in dataset.json.',
     )
@@ -246,7 +246,7 @@ def _counts(column: Column, cases: Sequence[Case]) -> dict[str, int]:
     return {value: counts[value] for value in sorted(set(column.values.values()), key=class_name)}
 
 
-def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[Notice]]:
+def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[SiteFinding]]:
     """Return the classes to copy with the split dataset (None if there are none), and any warnings.
 
     A dataset that is split for segmentation may also have a table of classes. If that table gives no classes, it is
@@ -260,7 +260,7 @@ def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None,
     except RefusedError as refused:
         shown = at_site(refused)
         message = f"the table of labels gives no classes: {shown.cause}"
-        return None, [Notice(NoticeCode.FILES_UNUSED, 1, message, shown.remedy)]
+        return None, [SiteFinding.of(Code.FILES_UNUSED, 1, message, shown.remedy)]
 
 
 def _check_differences(by: str | None, skew: float | None, *, has_sizes: bool) -> None:

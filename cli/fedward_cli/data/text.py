@@ -16,13 +16,13 @@ from fedward_cli.data.split import ANY_TEST_FRACTION, SplitResult
 from fedward_cli.errors import visible
 from fedward_cli.jobs.findings import DataFinding
 from fedward_cli.report.class_table import TABULATED
-from fedward_imaging.datasets.cases import TEST, Notice
+from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.discovery.account import Account, Role
 from fedward_imaging.datasets.patient_classes import PATIENT_LEVEL_ADVICE
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.text import listed, per_axis
 
@@ -106,7 +106,7 @@ def differences_text(report: CheckReport) -> str:
     if not report.differences:
         if not any(found.statistics.labels for found in report.surveys.values() if found.statistics):
             return "The datasets agree in dimensions, channels and classes."
-        if any(each.code == NoticeCode.LABELS_ASSUMED for found in report.surveys.values() for each in found.notices):
+        if any(each.code == Code.LABELS_ASSUMED for found in report.surveys.values() for each in found.notices):
             return (
                 "The datasets agree in dimensions and channels.\n"
                 "Their labels have no names, so it is unknown whether they mean the same."
@@ -237,7 +237,7 @@ def _labels(statistics: Statistics) -> Iterator[Fact]:
         yield "", "".join(cell.ljust(width) for cell in cells[row::rows]).rstrip()
 
 
-def _notices(title: str, notices: Sequence[Notice]) -> Iterator[str]:
+def _notices(title: str, notices: Sequence[SiteFinding]) -> Iterator[str]:
     # A message with a case's own shape or distance can occur once for each case.
     seen: Counter[str] = Counter()
     for notice in notices:
@@ -249,7 +249,7 @@ def _notices(title: str, notices: Sequence[Notice]) -> Iterator[str]:
         if notice.cases:
             yield _row("in", f"{_counted(len(notice.cases), 'case')}: {listed(notice.cases, 3)}")
         yield _remedy(notice.remedy)
-        for line in notice.setting.splitlines():
+        for line in notice.hint.splitlines():
             yield " " * _INDENT + visible(line)
     for code, count in seen.items():
         if count > _MAX_PER_CODE:

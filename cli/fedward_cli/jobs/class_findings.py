@@ -10,7 +10,7 @@ from fedward_cli.records import DataWarning
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.classes import FEWEST_PATIENTS
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.text import listed
 
 _Key = tuple[str, str]
@@ -39,8 +39,8 @@ def across_sites(
     reviewed = []
     for finding in findings:
         warning = finding.warning
-        is_fact = warning.code == NoticeCode.CLASS_TINY
-        if warning.code == NoticeCode.LABEL_NAME_WITHHELD:
+        is_fact = warning.code == Code.CLASS_TINY
+        if warning.code == Code.LABEL_NAME_WITHHELD:
             is_fact = all(known.issuperset(surveys[site].class_patients) for site in warning.sites)
         reviewed.append(finding.as_fact() if is_fact else finding)
     return [*reviewed, *_rare_everywhere(classes, training)] if training else reviewed
@@ -77,7 +77,7 @@ def _rare_everywhere(classes: Mapping[_Key, str], surveys: Mapping[str, Survey])
     if not rare:
         return
     warning = DataWarning(
-        code=NoticeCode.CLASS_TINY,
+        code=Code.CLASS_TINY,
         sites=tuple(site for site, own in named.items() if own.keys() & rare),
         message=f"classes have fewer than {FEWEST_PATIENTS} patients to learn from across all sites: "
         f"{listed(rare.values())}",

@@ -10,13 +10,13 @@ from fedward_autoconfig.inputs.channels import are_shared
 from fedward_cli.records import DataWarning
 from fedward_cli.records.preparation import common_statement, sites_of
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.notices import SEE_CHECK, NoticeCode
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics, TargetStatistics
+from fedward_protocol.findings import SEE_CHECK, Code
 from fedward_protocol.text import listed
 
 if TYPE_CHECKING:
-    from fedward_imaging.datasets.cases import Notice
+    from fedward_protocol.findings import SiteFinding
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class DataFinding:
 
 
 def of_notices(
-    site: str, notices: Sequence[Notice], *, are_skipped: bool = False, small_groups: Sequence[str] = ()
+    site: str, notices: Sequence[SiteFinding], *, are_skipped: bool = False, small_groups: Sequence[str] = ()
 ) -> Iterator[DataFinding]:
     """Convert a site's notices, and keep what can name its patients apart from the warning that is passed on.
 
@@ -62,14 +62,14 @@ def of_notices(
             code=notice.code,
             sites=(site,),
             message=message,
-            remedy=notice.remedy_without_setting,
+            remedy=notice.finding.remedy,
             statement=notice.message,
             skipped=count if are_skipped else 0,
             affected=0 if are_skipped else count,
-            alternatives=notice.alternatives,
-            needs_action=notice.needs_action,
+            alternatives=notice.finding.alternatives,
+            needs_action=notice.finding.needs_action,
         )
-        yield DataFinding(warning, notice.cases, notice.setting)
+        yield DataFinding(warning, notice.cases, notice.hint)
 
 
 def _with_count(statement: str, count: int, *, are_skipped: bool) -> str:
@@ -162,7 +162,7 @@ class SiteData:
 
     def unsolved(self, channels: Sequence[str] = ()) -> list[DataFinding]:
         """Return the data warnings that still apply to a job that reads only these channels."""
-        solved = (NoticeCode.CHANNELS_DIFFER,) if are_shared(channels, self.statistics.values()) else ()
+        solved = (Code.CHANNELS_DIFFER,) if are_shared(channels, self.statistics.values()) else ()
         return [each for each in self.findings if each.warning.code not in solved]
 
 

@@ -10,7 +10,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.privacy.account import allowance_of
 from fedward_cli.records import WARNINGS, DataWarning, Warnings, parse, write_record
 from fedward_cli.records.preparation import severity_of
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import Plan
 
 
@@ -37,7 +37,7 @@ def _updated(stored: Warnings, fresh: Warnings, sites: Set[str]) -> Warnings:
     """Return the stored record with the fresh entries about `sites`; `record_near_copies` adds near-duplicates."""
 
     def is_replaced(warning: DataWarning) -> bool:
-        return warning.code != NoticeCode.NEAR_COPIES and not sites.isdisjoint(warning.sites)
+        return warning.code != Code.NEAR_COPIES and not sites.isdisjoint(warning.sites)
 
     kept = [each for each in stored.warnings if not is_replaced(each)]
     classes = stored.classes | {site: own for site, own in fresh.classes.items() if site in sites}

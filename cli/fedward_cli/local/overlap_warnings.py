@@ -26,8 +26,8 @@ from fedward_cli.records.findings import OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
 from fedward_cli.report.wording import plural
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.cohort import Part
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import Plan
 from fedward_protocol.program_syntax import asks_for_cases
 
@@ -118,7 +118,7 @@ def record_near_copies(
         return overlap
     path = folder.out / WARNINGS
     stored = parse(Warnings, path.read_bytes(), str(path)) if path.exists() else Warnings()
-    others = [each for each in stored.warnings if each.code != NoticeCode.NEAR_COPIES]
+    others = [each for each in stored.warnings if each.code != Code.NEAR_COPIES]
     warning = _near_duplicate_warning(overlap, job, plan, groups)
     if again and not warning.needs_action and len(others) < len(stored.warnings):
         return overlap
@@ -135,9 +135,9 @@ def _near_duplicate_warning(
         sites = tuple(sorted({site for group in groups for site, _ in group}))
         if overlap.gaps:
             message = "some scans are near-duplicates, and the job's own code may train on one and score the other"
-            return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
+            return DataWarning(code=Code.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
         message = "some scans are near-duplicates, but no scored case was found to have one in the training set"
-        return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, needs_action=False)
+        return DataWarning(code=Code.NEAR_COPIES, sites=sites, message=message, needs_action=False)
     cases = "some scored cases"
     if _may_count(overlap.seen, plan, job):
         counts = Counter(each.member.part for each in overlap.seen)
@@ -146,7 +146,7 @@ def _near_duplicate_warning(
             cases = f"at least {cases}"
     message = f"the model was {_verb(overlap.seen)} on a near-duplicate of {cases}, so the scores may be too high"
     sites = tuple(sorted({each.site for each in overlap.seen}))
-    return DataWarning(code=NoticeCode.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
+    return DataWarning(code=Code.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
 
 
 def _may_count(seen: Sequence[SeenCase], plan: Plan, job: JobFile | None) -> bool:

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from fedward_cli.privacy.guarantee import Guarantee, Scope
 from fedward_cli.privacy.wording import joined, summed_sites
-from fedward_cli.records import Finding, Network, PrivacyLoss, Result, RoundRecord, SiteResult
+from fedward_cli.records import Network, PrivacyLoss, Result, RoundRecord, SiteResult
+from fedward_protocol.findings import Finding
 from fedward_protocol.privacy.loss import Loss
 
 Filters = Mapping[str, Sequence[str]]

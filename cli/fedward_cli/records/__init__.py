@@ -26,7 +26,6 @@ from fedward_cli.records.files import (
     parse,
     write_record,
 )
-from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Mean, Metrics, shown_metric
 from fedward_cli.records.preparation import Choice, Configuration, Warnings, read_configuration, read_warnings
 from fedward_cli.records.reading import read_result, scores_of
@@ -62,7 +61,6 @@ __all__ = [
     "DataWarning",
     "Duration",
     "EXAMPLES",
-    "Finding",
     "LABELS",
     "LARGEST",
     "LONGEST_S",

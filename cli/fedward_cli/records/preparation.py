@@ -9,17 +9,16 @@ from typing import Any
 from pydantic import Field
 
 from fedward_cli.records.files import CONFIGURATION, WARNINGS, parse
-from fedward_cli.records.findings import Severity
 from fedward_protocol.datasets.data_warnings import DataWarning
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import TargetStatistics
+from fedward_protocol.findings import Code, Severity
 from fedward_protocol.records import Record
 from fedward_protocol.text import any_of, listed
 
 _NOTES = (
-    NoticeCode.LABEL_INTENSITY_UNUSUAL,
-    NoticeCode.CASES_REPEATED,
-    NoticeCode.NAMES_MATCHED,
+    Code.LABEL_INTENSITY_UNUSUAL,
+    Code.CASES_REPEATED,
+    Code.NAMES_MATCHED,
 )
 """The data warnings that a run reports only as notes, because sound datasets have them too."""
 _MAX_STATEMENTS = 6

@@ -8,13 +8,13 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from fedward_cli.records.files import Amount, AttemptNumber, Count, Duration, Moment, Number, Value
-from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Metrics
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, SubgroupScore
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import show_choice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.findings import Finding
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Ancestor
 from fedward_protocol.plan.evaluation import AUC

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedward_cli.records import Finding, Result
+from fedward_cli.records import Result
 from fedward_cli.records.confusion import Confusion
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number, plural
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 

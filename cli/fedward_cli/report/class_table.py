@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import TargetStatistics
+from fedward_protocol.findings import Code
 
 TABULATED = (
-    NoticeCode.CLASS_TINY,
-    NoticeCode.CLASSES_DIFFER,
-    NoticeCode.LABEL_NAME_WITHHELD,
+    Code.CLASS_TINY,
+    Code.CLASSES_DIFFER,
+    Code.LABEL_NAME_WITHHELD,
 )
 """The codes of the data warnings that the table replaces, unless they need action."""
 

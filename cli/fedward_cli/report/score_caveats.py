@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedward_cli.records import Finding, Result, Score
+from fedward_cli.records import Result, Score
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import UNBOUNDED
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import NO_FAULT, ONLY_A_SAMPLE, WARNINGS
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.clinical import CLINICAL

@@ -6,11 +6,12 @@ from collections.abc import Container, Iterator
 
 from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.privacy.spent import Filters, costly_mechanisms
-from fedward_cli.records import Finding, Result, Score
+from fedward_cli.records import Result, Score
 from fedward_cli.records.confusion import Confusion
 from fedward_cli.report.between_sites import recognises_hospitals
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number, plural
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.scores.clinical import SENSITIVITY
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS

@@ -6,13 +6,13 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import Finding, Result
+from fedward_cli.records import Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.labels import contradicted_cases
 from fedward_cli.report.wording import plural
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.label_check.verdicts import NOT_REPORTED, WARNINGS
 from fedward_protocol.text import listed
 
@@ -20,8 +20,8 @@ _BACKGROUND = (
     *TABULATED,
     LABELS_CONTRADICTED,
     NOT_REPORTED,
-    NoticeCode.LABEL_INTENSITY_UNUSUAL,
-    NoticeCode.NEAR_COPIES,
+    Code.LABEL_INTENSITY_UNUSUAL,
+    Code.NEAR_COPIES,
 )
 """The codes whose notes sound runs have too, and which do not mean that a score is wrong.
 
@@ -29,10 +29,10 @@ A warning with such a code is printed, and so is a note with any other code. A n
 """
 _UNDERMINING_SCORES = (
     *WARNINGS,
-    NoticeCode.NEAR_COPIES,
-    NoticeCode.PATIENT_UNKNOWN,
-    NoticeCode.SAME_PATIENT_SUSPECTED,
-    NoticeCode.SPLIT_NOT_APPLIED,
+    Code.NEAR_COPIES,
+    Code.PATIENT_UNKNOWN,
+    Code.SAME_PATIENT_SUSPECTED,
+    Code.SPLIT_NOT_APPLIED,
 )
 """The codes of wrong labels and of data leakage, which follow the scores even if they were printed before training."""
 

@@ -25,7 +25,7 @@ from fedward_imaging.hounsfield import sampled_points
 from fedward_imaging.io.grids import coincide
 from fedward_imaging.io.streaming import Slice, StreamedVolume, stream_volume
 from fedward_imaging.training.plausibility import ScanNote, unlike_training
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.reasons import RefusedError
@@ -118,7 +118,7 @@ def _read_around(lesion: Lesion, image: StreamedVolume) -> tuple[Scan, NDArray[n
     affine[:, 3] = affine @ [*corner, 1]
     findings = image.header.findings
     if lesion.has_others:
-        findings |= {NoticeCode.SEVERAL_LESIONS}
+        findings |= {Code.SEVERAL_LESIONS}
     labels = np.zeros(values.shape, np.uint16)
     scan = Scan(values[None], labels, affine, findings=findings, lesion=lesion._replace(box=box))
     return replace(scan, has_position=image.header.has_position), sample

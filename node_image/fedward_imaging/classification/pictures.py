@@ -15,7 +15,7 @@ from fedward_imaging.damage.extreme_values import repair_image
 from fedward_imaging.datasets.voxels.scans import Images, Scan
 from fedward_imaging.training.dimensions import check_dimensions
 from fedward_protocol.classifier import architecture_of
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of, repaired_channels
 from fedward_protocol.reasons import Reason, RefusedError
@@ -45,7 +45,7 @@ def crop_of_lesion(scan: Scan | Images) -> NDArray[np.float32]:
     """
     if isinstance(scan, Scan) and scan.lesion:
         box = scan.lesion.box
-    elif NoticeCode.LESION_ABSENT in scan.findings:
+    elif Code.LESION_ABSENT in scan.findings:
         box = tuple(slice(size // 2 - size // 16, size // 2 + size // 16 + 1) for size in scan.image.shape[1:])
     else:
         raise RefusedError(Reason.LABEL_MISSING, "the model classifies a lesion", "read the scan with its mask")

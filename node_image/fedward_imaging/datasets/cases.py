@@ -10,7 +10,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from fedward_imaging.datasets.tables.table import Table
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import SEE_CHECK, NoticeCode
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 
 Labels = Mapping[str, frozenset[int]]
@@ -196,51 +196,13 @@ class Case:
 
 
 @dataclass(frozen=True, slots=True)
-class Notice:
-    """A warning about a dataset.
-
-    The fields `cases` and `setting` can name patients or files, so they must stay at the site. The others do not.
-
-    Attributes:
-        setting: the line of dataset.json, or the files, that the remedy refers to.
-        alternatives: the statements that `message` joins, if each of the cases has only some of them.
-        is_about_unread_file: a file that may declare patients or a split cannot be read, which concerns programs too.
-        misread_targets: the targets that cannot be predicted until the dataset follows the remedy.
-        needs_action: False for a note, which only shows what Fedward has done.
-    """
-
-    code: str
-    count: int
-    message: str
-    remedy: str
-    cases: tuple[str, ...] = ()
-    setting: str = ""
-    alternatives: tuple[str, ...] = ()
-    is_about_unread_file: bool = field(default=False, compare=False)
-    misread_targets: tuple[str, ...] = field(default=(), compare=False)
-    needs_action: bool = True
-
-    @property
-    def remedy_without_setting(self) -> str:
-        """The remedy for logs, summaries and reports, in which `setting` does not follow it."""
-        return self.remedy + SEE_CHECK if self.remedy.endswith(":") else self.remedy
-
-
-def notice_about(
-    cases: Sequence[str], code: NoticeCode, message: str, remedy: str, setting: str = ""
-) -> tuple[Notice, ...]:
-    """Return one warning about these cases, or none if there are none."""
-    return (Notice(code, len(cases), message, remedy, tuple(cases), setting),) if cases else ()
-
-
-@dataclass(frozen=True, slots=True)
 class Suspicion:
     """The patients that folders, a column or paths seem to give, although nothing declares them.
 
     Attributes:
         patients: the suspected patient of each case, by its first image file.
         sign: what shows them, such as "their folders". It may leave the site.
-        remedy, setting: how to declare them, as in `Notice`.
+        remedy, setting: how to declare them, and the line of dataset.json for that.
         rests_on_classes: only the cases' classes make a column look like patients.
         joins_declared: it holds although the cases have declared patients.
     """
@@ -331,7 +293,7 @@ class Folder:
     test_cases: tuple[Case, ...] = ()
     root: Path | None = None
     description: Path | None = None
-    notices: tuple[Notice, ...] = ()
+    notices: tuple[SiteFinding, ...] = ()
     named_by: Mapping[str, frozenset[str]] = field(default_factory=dict)
     declares_order: bool = False
     targets: tuple[str, ...] = ()
@@ -423,7 +385,7 @@ class Checked(Generic[T]):
     values: frozenset[int] | None = None
     problem: RefusedError | None = None
     kept: T | None = None
-    findings: frozenset[NoticeCode] = frozenset()
+    findings: frozenset[Code] = frozenset()
     image_digest: str | None = None
     label_digest: str | None = None
     copy_of: str | None = None

@@ -16,7 +16,7 @@ from fedward_imaging.datasets.patient_classes import (
     patients_with_two_classes,
 )
 from fedward_protocol.datasets.classes import Wanted
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 
 _log = logging.getLogger(__name__)
 
@@ -50,7 +50,7 @@ def examples_of_job(checked: CheckedDataset[T]) -> Split[Example[T]]:
 
     def as_example(placed: PlacedCase[Any]) -> PlacedCase[Example[T]]:
         case = placed.case
-        if NoticeCode.LESION_ABSENT in placed.checked.findings or placed.patient in unclear:
+        if Code.LESION_ABSENT in placed.checked.findings or placed.patient in unclear:
             case = replace(case, classes={})
         example = Example(case, placed.patient, _positions(case, targets), placed.checked.kept)
         return replace(placed, checked=replace(placed.checked, case=case, kept=example))

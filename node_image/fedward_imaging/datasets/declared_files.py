@@ -24,7 +24,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import PAIRS_FORMAT, Folder, Notice
+from fedward_imaging.datasets.cases import PAIRS_FORMAT, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, Description, meant_key, own_keys, read_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.documents import documents_among
@@ -42,9 +42,9 @@ from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of, without_ending
 from fedward_protocol.datasets.consent_columns import dissent_in, is_named_for_consent
 from fedward_protocol.datasets.name_index import PATIENT, has_role
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.datasets.unopened import RESTORE, why_unopened
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.parsing.rows import MAX_TABLE_BYTES
 from fedward_protocol.parsing.text import NotTextError, decode_text
@@ -102,7 +102,7 @@ class DeclaredFiles:
         names = listed(f"{relative_path(root, path)} {cause}" for path, cause in self.unopened)
         remedy = "Restore them, or move them out of the dataset:"
         count = len(self.unopened)
-        notice = Notice(NoticeCode.FILES_UNUSED, count, message, remedy, setting=names, is_about_unread_file=True)
+        notice = SiteFinding.of(Code.FILES_UNUSED, count, message, remedy, hint=names, is_about_unread_file=True)
         return replace(folder, notices=(*folder.notices, notice))
 
 

@@ -11,13 +11,13 @@ from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.files import distinct_images, walk
 from fedward_imaging.datasets.names import missing_channels, plain_channel, stem_of
 from fedward_imaging.datasets.words import pieces_of, words_of
 from fedward_imaging.io.formats import is_unread_image
 from fedward_protocol.datasets.channels import may_be_missing
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding
 
 
 def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
@@ -95,7 +95,7 @@ def allow_missing(cases: Sequence[Case], channels: Sequence[str], unread: Sequen
     return [decide(case) for case in cases]
 
 
-def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[Notice]:
+def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[SiteFinding]:
     """Return a warning for each combination of channels that some usable cases lack."""
     groups = defaultdict(list)
     for case in cases:
@@ -110,7 +110,7 @@ def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[N
     for lacking, names in groups.items():
         found = ", ".join(name for name in channels if name not in lacking)
         message = f"cases have files for {found}, but none for {', '.join(lacking)}"
-        notices.append(Notice(NoticeCode.CHANNEL_MISSING, len(names), message, remedy, tuple(names)))
+        notices.append(SiteFinding.of(Code.CHANNEL_MISSING, len(names), message, remedy, tuple(names)))
     return notices
 
 

@@ -11,12 +11,13 @@ from dataclasses import dataclass, field, replace
 from statistics import mode
 from typing import Any, Generic
 
-from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, T
+from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, T
 from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.enrolment import Candidate, EarlierCases
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.findings import SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -55,7 +56,7 @@ class Split(Generic[T]):
     validation: list[T]
     skipped: int
     patients: list[str] = field(default_factory=list, compare=False)
-    notices: list[Notice] = field(default_factory=list, compare=False)
+    notices: list[SiteFinding] = field(default_factory=list, compare=False)
     test: list[T] = field(default_factory=list)
     names: dict[str, list[tuple[str, str]]] = field(default_factory=dict, compare=False)
     listed: Sequence[Listed[T]] = field(default=(), compare=False)
@@ -177,7 +178,7 @@ def _count_skipped(read: Sequence[Checked[Any]], data: Data) -> int:
     return len(problems)
 
 
-def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[Notice]) -> None:
+def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[SiteFinding]) -> None:
     if folder.unopened:
         _log.warning("%d folders cannot be opened and are left out", folder.unopened)
     for each in found:
@@ -186,7 +187,7 @@ def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[Notice]
     log_notices(notices)
 
 
-def log_notices(notices: Sequence[Notice]) -> None:
+def log_notices(notices: Sequence[SiteFinding]) -> None:
     """Write warnings about a dataset to the site's log."""
     for notice in notices:
-        _log.warning("%s (%d): %s. %s", notice.code, notice.count, notice.message, notice.remedy_without_setting)
+        _log.warning("%s (%d): %s. %s", notice.code, notice.count, notice.message, notice.finding.remedy)

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels, Notice, Volume
+from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels, Volume
 from fedward_imaging.datasets.description import DESCRIPTION, find_description, read_description
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
@@ -16,12 +16,12 @@ from fedward_imaging.datasets.legend.resolve import with_legend
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.unopened import is_present
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
-_ABOUT_MASKS = (NoticeCode.LABELS_ASSUMED, NoticeCode.LABELS_AUTOMATIC, NoticeCode.PALETTES_DIFFER)
+_ABOUT_MASKS = (Code.LABELS_ASSUMED, Code.LABELS_AUTOMATIC, Code.PALETTES_DIFFER)
 _NAMED_AFTER_SHADE = re.compile(r"label \d+|colour [0-9a-f]{6}")
 _SEVERAL_MASKS = (Reason.LABEL_CONVENTION, "a scan has several masks", "keep one, or give each a copy of the scan")
 
@@ -91,7 +91,7 @@ def find_separate_masks(
             f"masks were paired with scans by a part of their names, such as {label.relative_to(root)} with "
             f"{image.name}; check that these masks were drawn on these scans"
         )
-        notices += (Notice(NoticeCode.LABELS_ASSUMED, len(loose), message, ""),)
+        notices += (SiteFinding.of(Code.LABELS_ASSUMED, len(loose), message, ""),)
     return replace(folder, cases=tuple(paired), notices=notices)
 
 

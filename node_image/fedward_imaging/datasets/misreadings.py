@@ -16,7 +16,7 @@ from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import is_ct
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
 
@@ -62,7 +62,7 @@ def refuse_unclear_cells(folder: Folder, patients: _Patients, selection: Selecti
     cause = "a table of labels has -1 or blank cells whose meaning is not declared"
     remedy = 'declare it under "cellValues" in dataset.json'
     explanation = "; ".join(each.message for each in notices)
-    site_remedy = f"{notices[0].remedy[0].lower()}{notices[0].remedy[1:]} {notices[0].setting}"
+    site_remedy = f"{notices[0].remedy[0].lower()}{notices[0].remedy[1:]} {notices[0].hint}"
     raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, explanation, remedy, site_remedy)
 
 
@@ -87,7 +87,7 @@ def _check_background(usable: _Cases, patients: _Patients) -> None:
     telling = [each for each in drawn if not each.signs.is_filled]
     if not telling and len(drawn) == len(usable):
         telling = drawn
-    inverted = [each for each in telling if NoticeCode.LABEL_COVERS_MOST in each.findings]
+    inverted = [each for each in telling if Code.LABEL_COVERS_MOST in each.findings]
     if 2 * len(inverted) > len(telling) and _are_of_several_patients(inverted, patients):
         cause = "the masks look inverted, because most have a label on most of the scan and nearly all of its border"
         is_picture = ending_of(inverted[0].case.files[-1].name) in PICTURES

@@ -26,7 +26,7 @@ from fedward_imaging.datasets.words import mentions
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
@@ -204,7 +204,7 @@ def _classes(dataset: Dataset, target: str, classes: Sequence[str]) -> Iterator[
     # The scores of a single class say nothing about a classifier, but its other targets can still be scored.
     shared = len(own) - len(spare)
     is_fatal = shared == 0 or (shared == 1 and len(folder.targets) == 1)
-    code = Reason.LABEL_CONVENTION if is_fatal else NoticeCode.CLASS_NOT_IN_JOB
+    code = Reason.LABEL_CONVENTION if is_fatal else Code.CLASS_NOT_IN_JOB
     yield Mismatch(code, f'the dataset has classes of "{target}" that the model lacks', advice, is_fatal)
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, T
+from fedward_imaging.datasets.cases import Case, Folder, T
 from fedward_imaging.datasets.common_grid import declared_grid_channel
 from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import invalid
@@ -37,6 +37,7 @@ from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.progress import phase
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.pools import is_pool
+from fedward_protocol.findings import SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
@@ -106,7 +107,7 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
     return None
 
 
-def notices_for_program(dataset: Dataset) -> list[Notice]:
+def notices_for_program(dataset: Dataset) -> list[SiteFinding]:
     """Return the warnings about the declarations that are not read, and about the scans that their gaps leave out."""
     notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
     declared = dataset.declared()

@@ -10,13 +10,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, Origin
+from fedward_imaging.datasets.cases import Case, Folder, Origin
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_protocol.datasets.channels import may_be_missing
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.pools import pooled_name
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -131,14 +131,14 @@ def _common_labels(folders: Sequence[Folder]) -> dict[str, str]:
     return names
 
 
-def _unshared_labels(folders: Sequence[Folder], common: Sequence[str]) -> tuple[Notice, ...]:
+def _unshared_labels(folders: Sequence[Folder], common: Sequence[str]) -> tuple[SiteFinding, ...]:
     declared = (name for folder in folders for name in folder.label_values if name not in folder.named_by)
     unshared = sorted({name for name in declared if not _has(common, name)})
     if not unshared:
         return ()
     message = f"labels that only some of the pool's sites have cannot be learnt: {listed(unshared)}"
     remedy = 'Name the labels alike in each dataset.json. A site that has not drawn one lists it under "undrawn".'
-    return (Notice(NoticeCode.LABELS_DIFFER, len(unshared), message, remedy),)
+    return (SiteFinding.of(Code.LABELS_DIFFER, len(unshared), message, remedy),)
 
 
 def _holders(sites: Mapping[str, Folder], labels: Sequence[str]) -> dict[str, frozenset[str]]:

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Folder, Notice, T
+from fedward_imaging.datasets.cases import Folder, T
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL
 from fedward_imaging.datasets.voxels.colours import COLOURS
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
 
 
@@ -61,6 +61,6 @@ def _renamed(values: Mapping[str, T], names: Mapping[str, str]) -> dict[str, T]:
     return {names.get(name, name): value for name, value in values.items()}
 
 
-def _notice(kind: str, name: str) -> Notice:
+def _notice(kind: str, name: str) -> SiteFinding:
     message = f'the only {kind} is treated as the model\'s "{name}"'
-    return Notice(NoticeCode.NAMES_MATCHED, 1, message, "Make sure that they mean the same.")
+    return SiteFinding.of(Code.NAMES_MATCHED, 1, message, "Make sure that they mean the same.")

@@ -10,11 +10,11 @@ from numpy.typing import NDArray
 
 from fedward_imaging.io.grids import Affine, Grid, coincide, distance, scaled, turn_like
 from fedward_imaging.io.image_file import ImageFile, unreadable
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 
 
-def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], findings: set[NoticeCode]) -> NDArray[Any]:
+def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], findings: set[Code]) -> NDArray[Any]:
     """Return a file's values on the axes of another file.
 
     Args:
@@ -41,7 +41,7 @@ def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], finding
     raise RefusedError(Reason.AFFINE_MISMATCH, *_explain(file, reference, *names))
 
 
-def _by_index(file: ImageFile, reference: ImageFile, findings: set[NoticeCode]) -> NDArray[Any] | None:
+def _by_index(file: ImageFile, reference: ImageFile, findings: set[Code]) -> NDArray[Any] | None:
     if file.grid.shape != reference.grid.shape:
         return None
     for each in (file, reference):
@@ -50,11 +50,11 @@ def _by_index(file: ImageFile, reference: ImageFile, findings: set[NoticeCode]) 
         if not (each.is_raster or is_lps):
             return None
     if file.exif_orientation != reference.exif_orientation:
-        findings.add(NoticeCode.EXIF_APPLIED)
+        findings.add(Code.EXIF_APPLIED)
     return file.values
 
 
-def _by_position(file: ImageFile, reference: ImageFile, findings: set[NoticeCode]) -> NDArray[Any] | None:
+def _by_position(file: ImageFile, reference: ImageFile, findings: set[Code]) -> NDArray[Any] | None:
     own = file.grid.affine
     target = reference.grid.affine
     shape = reference.grid.shape
@@ -72,7 +72,7 @@ def _by_position(file: ImageFile, reference: ImageFile, findings: set[NoticeCode
     # A program that prefers the qform writes it as the only position of what it derives.
     for first, second in ((own, reference.qform), (file.qform, target)):
         if (values := _fit(file.values, first, second, shape)) is not None:
-            findings.add(NoticeCode.QFORM_USED)
+            findings.add(Code.QFORM_USED)
             return values
     return _uncrop(file, reference.grid) if file.segments else None
 

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.io.grids import Affine, Grid
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)
@@ -72,7 +72,7 @@ class ImageFile:
     exif_orientation: int = 1
     has_palette: bool = False
     sform: Affine | None = None
-    findings: frozenset[NoticeCode] = frozenset()
+    findings: frozenset[Code] = frozenset()
 
     @property
     def affine(self) -> Affine:

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.io.grids import Grid, nifti_affine, qform_of, scaled
 from fedward_imaging.io.image_file import ImageFile, check_size, unreadable, with_four_axes
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 
 _UNITS = {1: 1e3, 3: 1e-3}
 """The millimetres in a metre and in a micrometre, by their code in the lowest three bits of xyzt_units."""
@@ -94,7 +94,7 @@ def _geometry(stored: Any) -> ImageFile:
         file = replace(file, qform=scaled(qform, unit))
     if deciding_field is None:
         return file
-    finding = NoticeCode.QFORM_USED if deciding_field == "qform" else NoticeCode.VOXEL_SIZE_ASSUMED
+    finding = Code.QFORM_USED if deciding_field == "qform" else Code.VOXEL_SIZE_ASSUMED
     return replace(file, sform=scaled(stored.affine, unit), findings=frozenset({finding}))
 
 

@@ -34,8 +34,8 @@ from fedward_imaging.datasets.selection import Selection, may_be_private
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
+from fedward_protocol.findings import Code
 from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -65,15 +65,15 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
     if dataset is None:
         return Declarations(root)
     for notice in dataset.folder.notices:
-        if notice.code == NoticeCode.SPLIT_NOT_APPLIED:
-            _log.warning("%s. %s", notice.message, notice.remedy_without_setting)
+        if notice.code == Code.SPLIT_NOT_APPLIED:
+            _log.warning("%s. %s", notice.message, notice.finding.remedy)
     # The program may follow a list of exclusions by itself, so it is stopped only if it lists an excluded case.
     refusals: dict[str, RefusedError] = {}
     for unread in dataset.unread_declarations():
         _log.warning("a file that looks like %s is left to the program; `fedward data check` names it", unread.kind)
         refusals |= dict.fromkeys(unread.cases, unread.error())
     for notice in notices_for_program(dataset):
-        _log.warning("%s. %s", notice.message, notice.remedy_without_setting)
+        _log.warning("%s. %s", notice.message, notice.finding.remedy)
     if draws_split and not dataset.folder.ignores_labels:  # otherwise a mask may count as a scan without a patient
         dataset.check_patients()
     checked = _checked(dataset) if draws_split and not is_private else None

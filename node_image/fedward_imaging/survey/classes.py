@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.description import find_description
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.files import walk
@@ -17,9 +17,9 @@ from fedward_imaging.datasets.splits.patients import with_common_patients
 from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_protocol.datasets.classes import PRESENT, class_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import ClassStatistics, TargetStatistics
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
 
@@ -111,7 +111,7 @@ def patients_by_class(targets: Sequence[str], members: Members) -> dict[tuple[st
     }
 
 
-def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> Iterator[Notice]:
+def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> Iterator[SiteFinding]:
     """Warn about classes with very few patients.
 
     With `min_cases`, the warnings may leave the site, so they name only classes that have enough patients to be named.
@@ -124,11 +124,11 @@ def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> I
         if tiny:
             message = f'classes of "{target}" have fewer than {FEWEST_PATIENTS} patients: {listed(tiny)}'
             remedy = "Add patients or merge classes, unless other sites have more patients in these classes."
-            yield Notice(NoticeCode.CLASS_TINY, len(tiny), message, remedy, _cases_of(tiny, groups))
+            yield SiteFinding.of(Code.CLASS_TINY, len(tiny), message, remedy, _cases_of(tiny, groups))
         if withheld:
             message = f'classes of "{target}" have so few patients that their names are not shared outside the site'
             remedy = "Check their spelling. A job uses them only if another site has them, or data.targets names them."
-            yield Notice(NoticeCode.LABEL_NAME_WITHHELD, len(withheld), message, remedy, _cases_of(withheld, groups))
+            yield SiteFinding.of(Code.LABEL_NAME_WITHHELD, len(withheld), message, remedy, _cases_of(withheld, groups))
 
 
 def _cases_of(classes: Sequence[str], groups: Mapping[str, Members]) -> tuple[str, ...]:

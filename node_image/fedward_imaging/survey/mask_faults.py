@@ -9,12 +9,12 @@ from statistics import mode
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.cases import Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.survey.drawings import Drawing
 from fedward_imaging.survey.edges import better_fit
 from fedward_imaging.survey.statistics import MeasuredCase
 from fedward_protocol.datasets.channels import is_ct
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.text import listed
 
 _MAX_SHARE_IN_BLANKS = 0.1
@@ -41,7 +41,7 @@ _Drawn = Sequence[tuple[MeasuredCase, Drawing]]
 
 def mask_faults(
     folder: Folder, labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]
-) -> Iterator[Notice]:
+) -> Iterator[SiteFinding]:
     """Yield warnings about masks that look faulty, such as unfilled outlines or labels on blank parts of a scan.
 
     Only `labels` are checked. `cases` must be sorted by name.
@@ -56,26 +56,26 @@ def mask_faults(
 
     yield from _about(
         where(lambda drawing: drawing.blank_share > _MAX_SHARE_IN_BLANKS),
-        NoticeCode.LABEL_ON_BLANK,
+        Code.LABEL_ON_BLANK,
         "over a tenth of a label lies in slices, rows or columns where the scan is blank",
         f"{_LOOK} The scan may be incomplete, or the mask shifted or flipped.",
     )
     if not folder.has_complete_masks:
         yield from _about(
             where(lambda drawing: drawing.skips_slices),
-            NoticeCode.SLICES_SKIPPED,
+            Code.SLICES_SKIPPED,
             "a label has empty slices between annotated ones, which the model would learn as negatives",
             _DRAW_ALL_LABELS if folder.skips_slices else _DECLARE_SKIPPED,
         )
     yield from _about(
         where(lambda drawing: drawing.is_outline),
-        NoticeCode.OUTLINES_UNFILLED,
+        Code.OUTLINES_UNFILLED,
         "a label is a thin closed contour, so the model would learn the line instead of the area inside it",
         "Export filled masks, unless the structure really is a thin wall.",
     )
     yield from _about(
         {label: _unusual(own, channels) for label, own in drawn.items()},
-        NoticeCode.LABEL_INTENSITY_UNUSUAL,
+        Code.LABEL_INTENSITY_UNUSUAL,
         "a labelled region is much brighter or darker than in the other cases",
         f"{_LOOK} The mask may be mirrored, shifted or from another scan, or the finding may be unusual.",
     )
@@ -83,12 +83,12 @@ def mask_faults(
     if edges and (change := better_fit(edges, [case.patient for case in cases])):
         message = f"the masks are misaligned with their scans, and would match the image edges better if {change}"
         remedy = f"{_LOOK} If they are misaligned, fix the mask export."
-        yield from notice_about([case.name for case in cases], NoticeCode.MASKS_MISPLACED, message, remedy)
+        yield from finding_about([case.name for case in cases], Code.MASKS_MISPLACED, message, remedy)
 
 
-def _about(cases: Mapping[str, list[str]], code: NoticeCode, message: str, remedy: str) -> tuple[Notice, ...]:
+def _about(cases: Mapping[str, list[str]], code: Code, message: str, remedy: str) -> tuple[SiteFinding, ...]:
     labels = [label for label, names in cases.items() if names]
-    return notice_about(sorted(set().union(*cases.values())), code, f"{message}: {listed(labels)}", remedy)
+    return finding_about(sorted(set().union(*cases.values())), code, f"{message}: {listed(labels)}", remedy)
 
 
 def _unusual(drawn: _Drawn, channels: Sequence[str]) -> list[str]:

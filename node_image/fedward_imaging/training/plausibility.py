@@ -18,7 +18,7 @@ from fedward_imaging.survey.copied_channels import describe_copies, equal_channe
 from fedward_imaging.training.grey_range import lacks_eight_bits
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.image_sizes import typical_size
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
@@ -39,10 +39,10 @@ class ScanNote(str):
     """A sentence that says why a scan may not suit a model, with the code of its `cause`."""
 
     __slots__ = ("cause",)
-    cause: NoticeCode
+    cause: Code
 
     @classmethod
-    def of(cls, cause: NoticeCode, text: str) -> ScanNote:
+    def of(cls, cause: Code, text: str) -> ScanNote:
         note = cls(text)
         note.cause = cause
         return note
@@ -71,10 +71,10 @@ def unlike_training(
             f"the scan has no {', '.join(absent)}, so the result is from {found} alone and may be much less accurate; "
             "see the model's score without each channel in its report"
         )
-        warnings.append(ScanNote.of(NoticeCode.CHANNEL_MISSING, text))
+        warnings.append(ScanNote.of(Code.CHANNEL_MISSING, text))
     if crop is not None and not np.ptp(crop, axis=(1, 2, 3)).any():
         text = "the scan is blank in and around the lesion; check that the mask belongs to it"
-        warnings.append(ScanNote.of(NoticeCode.LABEL_ON_BLANK, text))
+        warnings.append(ScanNote.of(Code.LABEL_ON_BLANK, text))
     warnings += _damage(names, image, crop, plan)
     warnings += _repeated_channels(names, image)
     if spacing is not None:
@@ -91,26 +91,26 @@ def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization,
     scale = scale_of(values)
     if scale is Scale.CONSTANT:
         text = f"channel {name} has the same value in every voxel; export it again"
-        return ScanNote.of(NoticeCode.CHANNEL_CONSTANT, text)
+        return ScanNote.of(Code.CHANNEL_CONSTANT, text)
     if scaling.method != "window":  # each scan is scaled by itself, so its unit does not matter
         # A classifier of lesions has no window for CT either, so only its channel's name can rule CT out.
         may_take_ct = is_ct(name) or (plan.data.lesion and name == UNNAMED_CHANNEL)
         if scale is Scale.HOUNSFIELD and not may_take_ct:
             text = f"the scan looks like a CT, but the model's channel is {name}; check that it was trained on CT"
-            return ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
+            return ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
         return None
     found = f"values from {values.min():.4g} to {values.max():.4g}"
     if name in ct_channels(plan):
         remedy = "if it is a CT, convert it again with its intercept and without a window"
         text = f"channel {name} does not look like Hounsfield units, with {found}; {remedy}"
-        return None if scale.fits_ct else ScanNote.of(NoticeCode.NOT_HOUNSFIELD, text)
+        return None if scale.fits_ct else ScanNote.of(Code.NOT_HOUNSFIELD, text)
     if lacks_eight_bits(values, scaling):
         text = f"channel {name} has {found}, but the model was trained on 8-bit images; check the result"
-        return ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
+        return ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
     if _misses_window(values, scaling):
         trained = f"{scaling.lower:.4g} to {scaling.upper:.4g}"
         text = f"channel {name} has {found}, but the model was trained on {trained}; check its unit"
-        return ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
+        return ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
     return None
 
 
@@ -132,7 +132,7 @@ def _damage(
         subject = f"channel {damaged[0]}" if len(damaged) == 1 else f"each of the channels {', '.join(damaged)}"
         effect = "the result misses what lies there" if fault is Fault.GAP else "the model may get too little contrast"
         text = f"{subject} {fault}, so {effect}; export the scan again"
-        yield ScanNote.of(NoticeCode.SLICES_BLANK if fault is Fault.GAP else NoticeCode.VALUES_EXTREME, text)
+        yield ScanNote.of(Code.SLICES_BLANK if fault is Fault.GAP else Code.VALUES_EXTREME, text)
 
 
 def _is_measured_ct(crop: NDArray[np.float32], channel: NDArray[np.float32]) -> bool:
@@ -156,10 +156,10 @@ def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iter
     colour_pairs = set(combinations(sorted(colours), 2))
     if colour_pairs and colour_pairs <= set(equal):
         text = "the image is greyscale, but the model expects RGB; use the original colour image"
-        yield ScanNote.of(NoticeCode.INTENSITIES_UNLIKE_TRAINING, text)
+        yield ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
     for copies in describe_copies(names, equal):
         text = f"{copies}; give each its own file"
-        yield ScanNote.of(NoticeCode.CHANNEL_COPIED, text)
+        yield ScanNote.of(Code.CHANNEL_COPIED, text)
 
 
 def _is_in_pixels(spacing: NDArray[np.float64]) -> bool:
@@ -187,7 +187,7 @@ def _size(image: NDArray[np.float32], spacing: NDArray[np.float64], plan: Plan) 
     if plan.training.resize:
         remedy = "resizing distorts it, so crop it to their view, or cut it into tiles of their proportions"
     text = f"the image's size is {show_size(size)} pixels, and that of the training images about {typical}; {remedy}"
-    yield ScanNote.of(NoticeCode.SIZE_UNLIKE_TRAINING, text)
+    yield ScanNote.of(Code.SIZE_UNLIKE_TRAINING, text)
 
 
 def _assumed_view(typical: str, *, is_larger: bool) -> ScanNote:
@@ -201,7 +201,7 @@ def _assumed_view(typical: str, *, is_larger: bool) -> ScanNote:
         f"images far {comparison} than those of the training (about {typical} pixels) were resized, which is right "
         f"for the same view; {remedy}"
     )
-    return ScanNote.of(NoticeCode.VIEW_ASSUMED, text)
+    return ScanNote.of(Code.VIEW_ASSUMED, text)
 
 
 def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[ScanNote]:
@@ -215,4 +215,4 @@ def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -
         found = " × ".join(f"{each:.3g}" for each in spacing)
         trained = " × ".join(f"{each:.3g}" for each in plan.training.spacing)
         text = f"the spacing is {found} mm, but the model was trained at {trained} mm; check the header and the result"
-        yield ScanNote.of(NoticeCode.SPACING_UNLIKE_TRAINING, text)
+        yield ScanNote.of(Code.SPACING_UNLIKE_TRAINING, text)

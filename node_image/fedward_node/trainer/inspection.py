@@ -23,14 +23,14 @@ from fedward_protocol.datasets.inspection import (
     OptOutCheck,
     Report,
 )
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_matching import Doubt
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_outs
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.datasets.statistics import DatasetSize
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import RefusedError
 
-_OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
+_OF_OPT_OUTS = (Code.OPT_OUT_UNKNOWN, Code.OPT_OUT_UNCLEAR)
 """The notices about opt-outs. They are left out of the report's warnings, which a policy can share with the hub."""
 _MAX_STANDSTILL_S = 4 * 3600
 

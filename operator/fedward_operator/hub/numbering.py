@@ -14,8 +14,8 @@ from typing import TypeVar
 
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import Plan
 from fedward_protocol.program_syntax import asks_for_cases, syntax_nodes
 from fedward_protocol.text import listed
@@ -64,7 +64,7 @@ class Numbering:
 class Mismatch:
     """A difference between the sites' numberings. It `is_fatal` if the job would evidently mix the names up."""
 
-    code: NoticeCode
+    code: Code
     sites: tuple[str, ...]
     message: str
     remedy: str
@@ -96,7 +96,7 @@ def _channels(plan: Plan, by_site: Mapping[str, Mapping[str, int]]) -> Iterator[
     if names:
         message = f"the sites give the channels {listed(names)} different numbers, and this job reads the scans itself"
         remedy = f"store the channels in the same order at all sites, look them up in dataset.json, {_OR_BY_NAME}"
-        yield Mismatch(NoticeCode.CHANNEL_ORDER_DIFFERS, sites, message, remedy, not _may_convert(plan, names))
+        yield Mismatch(Code.CHANNEL_ORDER_DIFFERS, sites, message, remedy, not _may_convert(plan, names))
 
 
 def _labels(plan: Plan, by_site: Mapping[str, _Stored[str]]) -> Iterator[Mismatch]:
@@ -109,7 +109,7 @@ def _labels(plan: Plan, by_site: Mapping[str, _Stored[str]]) -> Iterator[Mismatc
     message = f"{clash or cause}, and this job reads the masks itself"
     remedy = f"give each label the same value in the masks of all sites, {_OR_BY_NAME}"
     is_fatal = bool(clash) and not _may_convert(plan, names)
-    yield Mismatch(NoticeCode.LABEL_VALUES_DIFFER, sites, message, remedy, is_fatal)
+    yield Mismatch(Code.LABEL_VALUES_DIFFER, sites, message, remedy, is_fatal)
 
 
 def _cells(plan: Plan, by_site: Mapping[str, _Stored[tuple[str, str]]]) -> Iterator[Mismatch]:
@@ -124,7 +124,7 @@ def _cells(plan: Plan, by_site: Mapping[str, _Stored[tuple[str, str]]]) -> Itera
             of_column = {site: _cells_of(own, column) for site, own in by_site.items()}
             has_clash |= bool(_find_clash(of_column))
         is_fatal = has_clash and not _may_convert(plan, names)
-        yield Mismatch(NoticeCode.CLASS_ORDER_DIFFERS, sites, message, remedy, is_fatal)
+        yield Mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, is_fatal)
 
 
 def _cells_of(cells: _Stored[tuple[str, str]], column: str) -> _Stored[str]:
@@ -139,7 +139,7 @@ def _folders(plan: Plan, by_site: Mapping[str, Mapping[tuple[str, str], int]]) -
         names = listed(sorted({name for _, name in keys}))
         message = f"the sites' folders number the classes {names} differently, and this job reads them itself"
         remedy = f"list all classes in the program, and number them by that list, {_OR_BY_NAME}"
-        yield Mismatch(NoticeCode.CLASS_ORDER_DIFFERS, sites, message, remedy, not _is_hidden(plan))
+        yield Mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, not _is_hidden(plan))
 
 
 def _differing(by_site: Mapping[str, Mapping[_Key, object]]) -> tuple[list[_Key], tuple[str, ...]]:

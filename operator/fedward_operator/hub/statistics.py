@@ -19,12 +19,12 @@ from fedward_operator.pods import Problem
 from fedward_protocol.datasets.comparison import Difference, compare_sites
 from fedward_protocol.datasets.inspection import Problem as CaseProblem
 from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Code
 from fedward_protocol.text import listed
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
-_KNOWN_CODES = frozenset((*NoticeCode, *CaseProblem))
+_KNOWN_CODES = frozenset((*Code, *CaseProblem))
 _WITHOUT_ACTION = ("SpacingMixed",)
 """The warnings that sites of 0.12 still send, and that need no action."""
 _NOT_INSPECTED = "the dataset inspection has not produced statistics yet (see kubectl describe spol at the site)"
@@ -99,7 +99,7 @@ class SharedData:
         """Return the differences between the sites that a job leaves unsolved, and each site's counts by code."""
         solved: set[str] = set(_WITHOUT_ACTION)
         if are_shared(channels, self.statistics.values()):
-            solved.add(NoticeCode.CHANNELS_DIFFER)
+            solved.add(Code.CHANNELS_DIFFER)
         differences = [each for each in compare_sites(self.statistics, targets) if each.code not in solved]
         counts = {
             site: {code: count for code, count in own.items() if code not in solved}

@@ -11,8 +11,8 @@ from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
+from fedward_protocol.findings import Code
 from fedward_protocol.text import listed
 
 _CONTRAST = 150.0
@@ -27,7 +27,7 @@ _Labels = list[dict[str, LabelStatistics]]
 class Difference:
     """A way in which the datasets of several sites differ that can harm a common model; see `DataWarning`."""
 
-    code: NoticeCode
+    code: Code
     sites: tuple[str, ...]
     message: str
     remedy: str
@@ -84,7 +84,7 @@ def _dimensions(sites: _Sites) -> Iterator[Difference]:
     dimensions = {site: f"{len(each.spacing)}D" for site, each in sites.items()}
     if len(set(dimensions.values())) > 1:
         remedy = "Train separate jobs, or export the volumes as slices."
-        yield Difference(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
+        yield Difference(Code.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
 
 
 def _channels(sites: _Sites) -> Iterator[Difference]:
@@ -100,7 +100,7 @@ def _channels(sites: _Sites) -> Iterator[Difference]:
             "automatically configured segmentation job trains on the available ones. For other jobs, set "
             "data.modalities to the channels that all sites have."
         )
-        yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
+        yield Difference(Code.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
     for name, found in channels.items():
         yield from _intensities(name, found, sites)
 
@@ -115,7 +115,7 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: 
         remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
         if not is_ct(name):
             remedy = "If all of these scans are CT, name the channel CT in every dataset.json."
-        yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
+        yield Difference(Code.INTENSITIES_DIFFER, others, message, remedy)
     # Whole scans are comparable only with each other, as in a study without masks.
     compared = {site: each for site, each in calibrated.items() if statistics[site].describes_foreground(each)}
     if not any(each.labels for each in statistics.values()):
@@ -128,7 +128,7 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: 
         means = {site: f"{channel.mean:.0f} HU" for site, channel in compared.items()}
         message = f"the mean foreground intensity of channel {name} is {_by_site(means)}"
         remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
-        yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(compared), message, remedy)
+        yield Difference(Code.INTENSITIES_DIFFER, tuple(compared), message, remedy)
 
 
 def _name(label: Mapping[str, LabelStatistics]) -> str:
@@ -147,14 +147,14 @@ def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
             'must also list it under "undrawn". To learn only the common labels, name them in the job\'s '
             "data.regions."
         )
-        yield Difference(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
+        yield Difference(Code.LABELS_DIFFER, tuple(lacking), message, remedy)
 
 
 def _overlap(sites: _Sites) -> Iterator[Difference]:
     kinds = {site: "can overlap" if each.overlapping else "are mutually exclusive" for site, each in sites.items()}
     if len(set(kinds.values())) > 1:
         remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
-        yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
+        yield Difference(Code.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
 
 
 def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[Difference]:
@@ -181,4 +181,4 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
         if apart:
             remedy += f" If {listed(apart, 3, ', or ')} mean the same, use one of the names at every site."
         needs_action = bool(apart) or not all(counts.values())
-        yield Difference(NoticeCode.CLASSES_DIFFER, lacking, message, remedy, needs_action=needs_action)
+        yield Difference(Code.CLASSES_DIFFER, lacking, message, remedy, needs_action=needs_action)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from fedward_cli.records import DataWarning, Finding, Result, read_warnings
+from fedward_cli.records import DataWarning, Result, read_warnings
 from fedward_cli.records.findings import CASES_SET_ASIDE, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, TEST_EMPTY
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
@@ -16,6 +16,7 @@ from fedward_cli.report.weaknesses import POOR_MODEL
 from fedward_cli.terminal.cautions import is_needless_repeat, refer_to_earlier
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.text import listed
 

@@ -2,12 +2,12 @@
 
 To add a finding, yield a `Finding` from the module for its topic, which `listing.findings_of` calls, and add its code
 to the manual. Its message must name no case, because reports are passed on. A warning of the data check becomes a
-finding by itself: add its `NoticeCode`, and yield a `Notice` as `fedward_imaging.survey.plausibility` does.
+finding by itself: add its `Code`, and yield a `SiteFinding` as `fedward_imaging.survey.plausibility` does.
 The terminal prints every finding, except for the notes that `terminal.cautions` leaves to the report.
 
 A warning has five forms on its way here:
 
-- A `Notice` is about a dataset. It may name cases, so it stays at the hospital.
+- A `SiteFinding` is about a dataset. It may name cases, so it stays at the hospital.
 - A `DataWarning` is what remains of a notice without those names, or a difference between sites.
 - An `Advice` is a statement with its remedy, about a job's settings.
 - A `Problem` is a refusal, a failure or a warning that a run has recorded, with its reason code.

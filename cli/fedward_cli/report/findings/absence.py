@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from fedward_cli.records import Finding, Problem, Result, scores_of
+from fedward_cli.records import Problem, Result, scores_of
 from fedward_cli.records.findings import MODEL_NOT_FITTED, NOT_EVALUATED
 from fedward_cli.records.rounds import RoundRecord
 from fedward_cli.report.wording import plural, sentence
+from fedward_protocol.findings import Finding
 from fedward_protocol.reasons import UPDATE_REFUSED, Reason
 from fedward_protocol.scores.overall import is_gain, is_kept
 from fedward_protocol.text import listed

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedward_cli.records import Finding, Result, scores_of
+from fedward_cli.records import Result, scores_of
 from fedward_cli.records.rounds import RoundRecord
 from fedward_cli.report.findings.absence import sites_lacking_in
 from fedward_cli.report.wording import plural
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan.evaluation import AUC
 
 _FEWEST_OF_A_CLASS = 5

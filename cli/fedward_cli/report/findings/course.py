@@ -7,11 +7,12 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import Finding, Problem, Result, read_configuration
+from fedward_cli.records import Problem, Result, read_configuration
 from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
 from fedward_cli.report.data import explain
 from fedward_cli.report.findings.absence import absence_findings, is_due_to_absence
 from fedward_cli.report.wording import sentence
+from fedward_protocol.findings import Finding
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_protocol.unexchanged_tensors import UnexchangedTensors

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from fedward_cli.records import DataWarning, Finding, Result
+from fedward_cli.records import DataWarning, Result
 from fedward_cli.records.findings import CASES_SET_ASIDE
 from fedward_cli.records.preparation import common_statement, severity_of, sites_of
 from fedward_cli.report.wording import plural, sentence
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.datasets.unsuitable_scans import ASSUMPTIONS, CAUSES
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
 
-_OF_MOVED_MASKS = (NoticeCode.MASKS_MISPLACED, NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.LABEL_ON_BLANK)
+_OF_MOVED_MASKS = (Code.MASKS_MISPLACED, Code.LABEL_INTENSITY_UNUSUAL, Code.LABEL_ON_BLANK)
 _SYMPTOMS: Mapping[str, Sequence[str]] = {
     Cause.MIRRORED: _OF_MOVED_MASKS,
     Cause.TRANSPOSED: _OF_MOVED_MASKS,
-    Cause.SKIPPED: (NoticeCode.SLICES_SKIPPED,),
+    Cause.SKIPPED: (Code.SLICES_SKIPPED,),
 }
 """The codes of the data check's warnings that report the same fault as the label check, by that fault."""
 
@@ -58,7 +58,7 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
         effect = "the CIs may be too narrow" if result.only_tests else "the scores may be too high"
         if is_private:
             effect += ", and ε protects single cases, not patients"
-        suspected = sites_of([each for each in warnings if each.code == NoticeCode.SAME_PATIENT_SUSPECTED])
+        suspected = sites_of([each for each in warnings if each.code == Code.SAME_PATIENT_SUSPECTED])
         is_repeated = not is_private and set(sites) <= set(suspected)
         yield Finding(
             code=Trait.PATIENTS_UNDECLARED,
@@ -66,7 +66,7 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
             sites=sites,
             message=f"The dataset has no patient IDs. If a patient has several cases, {effect}.",
             remedy='Add the IDs to labels.csv or dataset.json, or set "oneCasePerPatient" in dataset.json.',
-            shown_in=NoticeCode.SAME_PATIENT_SUSPECTED if is_repeated else "",
+            shown_in=Code.SAME_PATIENT_SUSPECTED if is_repeated else "",
         )
 
 
@@ -98,8 +98,8 @@ def _unsuitable_scans(result: Result, warnings: Sequence[DataWarning]) -> Iterat
     """Yield a finding for each cause for which an external site's scans may not suit the model."""
     for site in result.sites:
         reported = {each.code for each in warnings if site.name in each.sites}
-        if NoticeCode.GEOMETRY_MISSING in reported:
-            reported.add(NoticeCode.GEOMETRY_ASSUMED)
+        if Code.GEOMETRY_MISSING in reported:
+            reported.add(Code.GEOMETRY_ASSUMED)
         for code, (statement, remedy) in CAUSES.items():
             patients = site.unsuitable_scans.get(code)
             if not patients or code in reported:

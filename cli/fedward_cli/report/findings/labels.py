@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import Finding, Result
+from fedward_cli.records import Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_cli.report.findings.absence import absent_sites
+from fedward_protocol.findings import Finding
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS
 from fedward_protocol.label_check.findings import Findings, findings_path, read_findings

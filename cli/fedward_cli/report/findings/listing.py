@@ -8,8 +8,8 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.spent import protections
-from fedward_cli.records import RESULT, Finding, Result, read_rounds, write_record
-from fedward_cli.records.findings import CLASS_TABLE, MODEL_NOT_FITTED, RESULT_OUTDATED, SEVERITIES, WRONG_LABELS_LEARNT
+from fedward_cli.records import RESULT, Result, read_rounds, write_record
+from fedward_cli.records.findings import CLASS_TABLE, MODEL_NOT_FITTED, RESULT_OUTDATED, WRONG_LABELS_LEARNT
 from fedward_cli.records.preparation import read_data_check
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.data import filters
@@ -23,20 +23,20 @@ from fedward_cli.report.score_caveats import score_findings
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.weaknesses import POOR_MODEL, model_findings
 from fedward_cli.tasks import unused_fields
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import SEVERITIES, Code, Finding
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.unexchanged_tensors import INITIAL_VALUES_LOST
 
 _FIRST = (
-    NoticeCode.OPT_OUT_UNKNOWN,
-    NoticeCode.OPT_OUT_UNCLEAR,
+    Code.OPT_OUT_UNKNOWN,
+    Code.OPT_OUT_UNCLEAR,
     RESULT_OUTDATED,
     INITIAL_VALUES_LOST,
     MODEL_NOT_FITTED,
     *Cause,
     WRONG_LABELS_LEARNT,
-    NoticeCode.GEOMETRY_MISSING,
-    NoticeCode.INTENSITIES_UNLIKE_TRAINING,
+    Code.GEOMETRY_MISSING,
+    Code.INTENSITIES_UNLIKE_TRAINING,
 )
 """The codes of the findings that are listed first within their severity, in this order.
 

@@ -9,9 +9,10 @@ from statistics import median
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import Finding, Result
+from fedward_cli.records import Result
 from fedward_cli.records.rounds import RoundRecord
 from fedward_cli.report.wording import plural
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import FedAdam, FedYogi, NormClippedMean
 
 _LONGEST_ADAPTIVE_STEP = 2

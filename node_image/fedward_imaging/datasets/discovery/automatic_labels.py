@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fedward_imaging.datasets.cases import Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.description import Description, invalid
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 
 FIELD = "automaticLabels"
 MESSAGE = "cases have labels that software has made, so their scores only show agreement with that software"
@@ -26,8 +26,8 @@ def listed_in(document: Mapping[str, Any]) -> set[str]:
     return set(map(str, names))
 
 
-def automatic_label_notices(folder: Folder, description: Description) -> tuple[Notice, ...]:
+def automatic_label_notices(folder: Folder, description: Description) -> tuple[SiteFinding, ...]:
     """Warn about the cases under "automaticLabels" in dataset.json, unless they are set aside."""
     names = listed_in(description.document).difference(description.set_aside)
     cases = [case.name for case in folder.cases if case.name in names]
-    return notice_about(cases, NoticeCode.LABELS_AUTOMATIC, MESSAGE, REMEDY)
+    return finding_about(cases, Code.LABELS_AUTOMATIC, MESSAGE, REMEDY)

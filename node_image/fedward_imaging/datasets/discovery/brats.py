@@ -9,12 +9,12 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume, notice_about
+from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume
 from fedward_imaging.datasets.files import distinct_images
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of
 from fedward_protocol.datasets.channels import channel_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 
 BRATS_CHANNELS = ("t1c", "t1n", "t2w", "t2f")
@@ -77,9 +77,9 @@ def _with_childrens_labels(folder: Folder) -> Folder:
     if not children:
         return folder
     if not _has_four_labels(children):
-        notices = notice_about(
+        notices = finding_about(
             [case.name for case in children],
-            NoticeCode.LABELS_ASSUMED,
+            Code.LABELS_ASSUMED,
             "paediatric BraTS cases do not have four labels, and are read like those of adults",
             'State what the values mean under "labels" in a dataset.json.',
         )

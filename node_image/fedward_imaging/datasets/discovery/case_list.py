@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, Suspicion, Unused, Volume, notice_about
+from fedward_imaging.datasets.cases import Case, Folder, Suspicion, Unused, Volume
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.files import names_by_path
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, plain_channel, stem_of
@@ -15,7 +15,7 @@ from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, PATIENT
 from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.splits.lists.wording import cohort_split
 from fedward_imaging.datasets.words import folders_of, relative_path
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class CaseList:
     cases: tuple[Case, ...]
     channels: tuple[str, ...]
     source: str = ""
-    notices: tuple[Notice, ...] = ()
+    notices: tuple[SiteFinding, ...] = ()
     unused: Mapping[Path, Unused] = field(default_factory=dict)
     tables: tuple[Path, ...] = ()
     telling_columns: tuple[str, ...] = ()
@@ -96,9 +96,9 @@ def list_cases(entries: Sequence[Entry], description: Description, source: str) 
         )
         cases.append(with_mask_files(case, entry.masks))
     with_others = [case.name for case, entry in zip(cases, entries, strict=True) if len(entry.scans) > len(case.images)]
-    notices = notice_about(
+    notices = finding_about(
         [] if description.channels else with_others,
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "cases have a channel that most others lack, which is left out",
         'List the channels under "channel_names" in dataset.json.',
     )
@@ -136,11 +136,11 @@ def channel_of(text: str, description: Description) -> str:
     return plain_channel(text) if text else ""
 
 
-def stray_mask_notices(masks: Sequence[str]) -> tuple[Notice, ...]:
+def stray_mask_notices(masks: Sequence[str]) -> tuple[SiteFinding, ...]:
     """Warn about masks that belong to no scan."""
-    return notice_about(
+    return finding_about(
         masks,
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "masks are named after no scan",
         "Add their scans, or correct their names.",
     )

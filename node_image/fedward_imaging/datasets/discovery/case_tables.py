@@ -9,7 +9,7 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Notice, Unused, Volume, notice_about
+from fedward_imaging.datasets.cases import Case, Unused, Volume
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks
@@ -26,7 +26,7 @@ from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.samples import evenly
 from fedward_protocol.datasets import name_index
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
 
@@ -107,12 +107,12 @@ def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
         raise table.invalid("has no row whose image and mask are in the folder", "give their paths from the table")
     found = list_cases(list(entries.values()), description, listed(path.name for path in paths))
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
-    notices = notice_about(lost, NoticeCode.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
+    notices = finding_about(lost, Code.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
     notices += _shared_mask_notices(found.cases)
     telling = list(dict.fromkeys(telling))
-    notices += notice_about(
+    notices += finding_about(
         [case.name for case in found.cases if telling and len(mask_files(case)) > max(len(case.masks), 1)],
-        NoticeCode.LABELS_ASSUMED,
+        Code.LABELS_ASSUMED,
         "the masks in several rows of a scan are joined, although a column tells them apart",
         f'If it names readers, keep the rows of one. If it names labels, rename it to "{MASK_LABEL}":',
         listed(telling),
@@ -160,12 +160,12 @@ def _telling_columns(table: Table, read: Collection[int], joined: Sequence[Seque
             yield name
 
 
-def _shared_mask_notices(cases: Sequence[Case]) -> tuple[Notice, ...]:
+def _shared_mask_notices(cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
     masks = {case.name: {path for _, path in mask_files(case)} for case in cases}
     owners = Counter(path for paths in masks.values() for path in paths)
-    return notice_about(
+    return finding_about(
         [name for name, paths in masks.items() if any(owners[path] > 1 for path in paths)],
-        NoticeCode.CASES_REPEATED,
+        Code.CASES_REPEATED,
         "the table of cases gives several cases the same mask",
         'Correct their rows. If these scans are the channels of one case, add the columns "case" and "channel".',
     )

@@ -10,16 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import (
-    LISTED_FORMATS,
-    PAIRS_FORMAT,
-    TEST,
-    Case,
-    Folder,
-    Notice,
-    Unused,
-    notice_about,
-)
+from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TEST, Case, Folder, Unused
 from fedward_imaging.datasets.description import (
     DESCRIPTION,
     Description,
@@ -61,7 +52,7 @@ from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.datasets.words import folder_words, words_of
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, Wanted, class_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 
 TABLE_FORMAT = "table"
@@ -243,7 +234,7 @@ def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
     return is_suspect and isinstance(refusal, UndescribedError) and any(each.cases for each in refusal.choices)
 
 
-def _unread_mask_notices(classified: Folder, refusal: RefusedError) -> tuple[Notice, ...]:
+def _unread_mask_notices(classified: Folder, refusal: RefusedError) -> tuple[SiteFinding, ...]:
     """Warn that a dataset is read for classification only because its masks could not be paired with its scans.
 
     The warning offers the dataset.json fields with which it would be read for segmentation.
@@ -252,7 +243,7 @@ def _unread_mask_notices(classified: Folder, refusal: RefusedError) -> tuple[Not
         return ()
     message = f"the folder is read for classification, without its masks: {refusal.cause}"
     remedy = "To classify, name a target. To segment, put the description that fits into dataset.json:"
-    return (Notice(NoticeCode.FILES_UNUSED, 1, message, remedy, setting=descriptions_for(refusal)),)
+    return (SiteFinding.of(Code.FILES_UNUSED, 1, message, remedy, hint=descriptions_for(refusal)),)
 
 
 def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
@@ -341,9 +332,9 @@ def _loose_scans(root: Path, description: Description, images: Sequence[Path], t
     named = [cell for table in tables for row in table.rows for cell in row.cells]
     channels = tuple(description.channels.values()) or guess_channels(scans, named)
     cases = group_scans(scans, channels, root)
-    notices = notice_about(
+    notices = finding_about(
         [case.name for case in cases] if not description.channels and are_perhaps_frames(cases) else [],
-        NoticeCode.CHANNELS_ASSUMED,
+        Code.CHANNELS_ASSUMED,
         f"numbered images are read as the {len(channels)} channels of one scan, but may be frames or slices",
         'If they are channels, name each under "channel_names" in dataset.json. To make each image a case, add:',
         setting("channel_names", ["image"]),
@@ -351,15 +342,15 @@ def _loose_scans(root: Path, description: Description, images: Sequence[Path], t
     return Folder(TABLE_FORMAT, tuple(cases), channels, {}, root=root, notices=notices, unused=masks)
 
 
-def _with_wanted_classes(folder: Folder, wanted: Wanted) -> tuple[list[Case], tuple[Notice, ...]]:
+def _with_wanted_classes(folder: Folder, wanted: Wanted) -> tuple[list[Case], tuple[SiteFinding, ...]]:
     """Give each class the spelling that the job lists, or else its commonest spelling, and return warnings too.
 
     A class that the job does not list is treated as unknown.
     """
     cases = folder.cases
-    explained = {name for each in folder.notices if each.code == NoticeCode.CLASS_UNKNOWN for name in each.cases}
+    explained = {name for each in folder.notices if each.code == Code.CLASS_UNKNOWN for name in each.cases}
     spellings = {target: _spellings(cases, target, classes) for target, classes in wanted.items()}
-    notices: tuple[Notice, ...] = ()
+    notices: tuple[SiteFinding, ...] = ()
     for target, known in spellings.items():
         given = [case for case in cases if target in case.classes]
         foreign = [case.name for case in given if class_name(case.classes[target]) not in known]
@@ -374,10 +365,10 @@ def _with_wanted_classes(folder: Folder, wanted: Wanted) -> tuple[list[Case], tu
             'If it is another name for a class of the job, rename it, or map it with "cellValues" in dataset.json. '
             "To train on it, add it to data.targets."
         )
-        notices += notice_about(foreign, NoticeCode.CLASS_NOT_IN_JOB, message, remedy)
-    notices += notice_about(
+        notices += finding_about(foreign, Code.CLASS_NOT_IN_JOB, message, remedy)
+    notices += finding_about(
         [case.name for case in cases if not case.classes and case.name not in explained],
-        NoticeCode.CLASS_UNKNOWN,
+        Code.CLASS_UNKNOWN,
         "scans have no class, and are left out",
         "If their classes are known, add them to the table, or move the scans into the folders of their classes.",
     )

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Notice, Suspicion, Unused, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Suspicion, Unused
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, stray_mask_notices
 from fedward_imaging.datasets.files import count_kinds, image_files
@@ -17,7 +17,7 @@ from fedward_imaging.datasets.path_patterns import CHANNEL, CLASS, LABEL, PATIEN
 from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.splits.split_names import split_of_text
 from fedward_imaging.datasets.words import relative_path
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import RefusedError
 
 _Key = tuple[str, ...]
@@ -245,23 +245,23 @@ def _missed_masks(others: Collection[str], masks: Collection[str], description: 
     return [text for text in others if stem_of(text) not in stems and is_missed(text)]
 
 
-def _missed_mask_notices(missed: Sequence[str]) -> tuple[Notice, ...]:
-    return notice_about(
+def _missed_mask_notices(missed: Sequence[str]) -> tuple[SiteFinding, ...]:
+    return finding_about(
         missed,
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         'files are left out, because they differ from "maskPath" in their extension or letter case',
         "If they are masks, end the pattern with .* for any extension, or give a list of patterns.",
     )
 
 
-def _unknown_split_notices(others: Collection[str], description: Description) -> tuple[Notice, ...]:
+def _unknown_split_notices(others: Collection[str], description: Description) -> tuple[SiteFinding, ...]:
     def has_unknown_split(text: str) -> bool:
         readings = [values for pattern in description.scan_paths for values in pattern.readings(text)]
         return bool(readings) and all(SPLIT in values and not split_of_text(values[SPLIT]) for values in readings)
 
-    return notice_about(
+    return finding_about(
         list(filter(has_unknown_split, others)),
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "scans are left out, because their {split} is not named like train, val or test",
         "To use them, rename it, or write {group} instead and give the split in a split.json.",
     )

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Unused, Volume, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Unused, Volume
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.discovery import rivals
 from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_notices, with_mask_files
@@ -35,7 +35,7 @@ from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
 from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, mentions, path_words, relative_path
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, finding_about
 
 _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
 _UNLABELLED = re.compile(r"un(labell?ed|annotated)", re.IGNORECASE)
@@ -101,9 +101,9 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     tests = {
         path: Unused.TEST for scan in others for path in scan.files if folder_split(folders_of(root, path)) == TEST
     }
-    notices = notice_about(
+    notices = finding_about(
         [scan.name for scan in others if scan.files[0] not in tests],
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "images have no mask, so they are left out",
         'If they are cases, name their masks after them, or give "scanPath" and "maskPath" in dataset.json.',
     )

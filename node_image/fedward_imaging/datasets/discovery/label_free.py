@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Unused, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Unused
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.classified import find_any, find_scans_of_any_layout
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
@@ -22,7 +22,7 @@ from fedward_imaging.datasets.tables.table_search import find_tables
 from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.datasets.words import folders_of
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, finding_about
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -121,9 +121,9 @@ def _without_excluded_folders(root: Path, folder: Folder) -> Folder:
     remedy = 'rename the folder, or give the paths of all scans with "scanPath" in dataset.json'
     if not kept:
         raise RefusedError(Reason.DATASET_EMPTY, "all scans lie in a folder that is named for excluded scans", remedy)
-    notices = notice_about(
+    notices = finding_about(
         [case.name for case in left_out],
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "scans are left out, because their folder is named for excluded scans",
         f"If they may be used, {remedy}.",
     )
@@ -138,9 +138,9 @@ def _without_unpaired_masks(root: Path, folder: Folder) -> Folder:
     scans = tuple(case for case in folder.cases if masks.isdisjoint(case.image_files))
     if not (masks and scans):
         return folder
-    notices = notice_about(
+    notices = finding_about(
         [case.name for case in folder.cases if not masks.isdisjoint(case.image_files)],
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "images are left out, because their values are those of masks",
         'If they are scans, give the paths of all scans with "scanPath" in dataset.json.',
     )

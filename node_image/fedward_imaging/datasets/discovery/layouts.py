@@ -9,15 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import (
-    LISTED_FORMATS,
-    MASKS_FORMAT,
-    PAIRS_FORMAT,
-    Folder,
-    Labels,
-    Notice,
-    notice_about,
-)
+from fedward_imaging.datasets.cases import LISTED_FORMATS, MASKS_FORMAT, PAIRS_FORMAT, Folder, Labels
 from fedward_imaging.datasets.description import (
     DESCRIPTION,
     NEEDED,
@@ -48,7 +40,7 @@ from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -252,18 +244,18 @@ def _undrawn(description: Description, labels: Labels) -> tuple[str, ...]:
     return tuple(name for name in labels if name in undrawn)
 
 
-def _stored_twice(folder: Folder, files: list[Path]) -> tuple[Notice, ...]:
+def _stored_twice(folder: Folder, files: list[Path]) -> tuple[SiteFinding, ...]:
     used = {path for case in folder.cases for path in case.files}
     doubles = {path for group in versions(files) if not used.issuperset(group) for path in group}
-    return notice_about(
+    return finding_about(
         [case.name for case in folder.cases if not doubles.isdisjoint(case.files)],
-        NoticeCode.CASES_REPEATED,
+        Code.CASES_REPEATED,
         "cases have the same file with two extensions; the declared one is read, or .nii.gz if none is declared",
         "Remove the outdated file.",
     )
 
 
-def _not_applied(folder: Folder, description: Description) -> tuple[Notice, ...]:
+def _not_applied(folder: Folder, description: Description) -> tuple[SiteFinding, ...]:
     if folder.format in LISTED_FORMATS:
         return ()
     keys = [key for key in ("numTraining", "numValidation", "file_ending") if description.document.get(key)]
@@ -273,4 +265,4 @@ def _not_applied(folder: Folder, description: Description) -> tuple[Notice, ...]
         return ()
     message = f"the folder is read as {folder.format}, without these fields of dataset.json: {', '.join(keys)}"
     remedy = 'Remove them, or give "modality", "labels" and "training" and set data.format to auto.'
-    return (Notice(NoticeCode.FIELDS_NOT_APPLIED, len(keys), message, remedy),)
+    return (SiteFinding.of(Code.FIELDS_NOT_APPLIED, len(keys), message, remedy),)

@@ -10,24 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import (
-    TEST,
-    TRAINING,
-    VALIDATION,
-    Case,
-    Folder,
-    Labels,
-    Notice,
-    Volume,
-    notice_about,
-)
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Folder, Labels, Volume
 from fedward_imaging.datasets.description import NEEDED, TEST_KEYS, VALIDATION_KEYS, Description, invalid, whole_number
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.masks import with_masks
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, same_format
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 
 _DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
 _HELD_OUT_FOLDERS = {"imagesVal": VALIDATION, "imagesVa": VALIDATION, "imagesTs": TEST}
@@ -107,7 +97,7 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
         cases = [replace(case, side=case.side or TRAINING) for case in cases]
     cases += further
     notices = (
-        *notice_about(repeated, NoticeCode.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
+        *finding_about(repeated, Code.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
         *_count_notices(document, len(training), len(validation)),
         *_reader_notices(document),
         *_unused_notices(files, [*cases, *test_cases]),
@@ -346,7 +336,7 @@ def _images(files: _Files, listed: str | list[str]) -> dict[str, Volume]:
     return volumes
 
 
-def _count_notices(document: dict[str, Any], training: int, validation: int) -> list[Notice]:
+def _count_notices(document: dict[str, Any], training: int, validation: int) -> list[SiteFinding]:
     # Some datasets count their validation cases among the training cases.
     counts = {"numTraining": (training, training + validation)}
     if validation:
@@ -358,11 +348,11 @@ def _count_notices(document: dict[str, Any], training: int, validation: int) -> 
             number = stated if stated.isdecimal() else "no number"
             message = f'"{key}" in dataset.json is {number}, but there are {accepted[0]} cases'
             remedy = "Check that all files were copied, or correct the number."
-            notices.append(Notice(NoticeCode.CASE_COUNT_DIFFERS, 1, message, remedy))
+            notices.append(SiteFinding.of(Code.CASE_COUNT_DIFFERS, 1, message, remedy))
     return notices
 
 
-def _reader_notices(document: dict[str, Any]) -> list[Notice]:
+def _reader_notices(document: dict[str, Any]) -> list[SiteFinding]:
     reader = document.get("overwrite_image_reader_writer")
     if not reader or _NNUNET_READERS.fullmatch(str(reader)):
         return []
@@ -370,7 +360,7 @@ def _reader_notices(document: dict[str, Any]) -> list[Notice]:
         '"overwrite_image_reader_writer" names a custom reader, which is not run; files are read by their extension'
     )
     remedy = "If that reader changes values or axes, convert the files with it. Then remove the field."
-    return [Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy)]
+    return [SiteFinding.of(Code.FIELDS_NOT_APPLIED, 1, message, remedy)]
 
 
 def _stray_masks(files: _Files, cases: Sequence[Case]) -> tuple[str, ...]:
@@ -388,16 +378,16 @@ def _stray_masks(files: _Files, cases: Sequence[Case]) -> tuple[str, ...]:
     return tuple(strays)
 
 
-def _unused_notices(files: _Files, cases: list[Case]) -> tuple[Notice, ...]:
+def _unused_notices(files: _Files, cases: list[Case]) -> tuple[SiteFinding, ...]:
     used = {path for case in cases for path in case.files}
     unused = [
         stem
         for stem, group in files.by_stem.items()
         if stem.startswith(("imagesTr/", "labelsTr/")) and used.isdisjoint(group)
     ]
-    return notice_about(
+    return finding_about(
         unused,
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "files in imagesTr or labelsTr do not belong to any case",
         'Check their names against the lists, channels and "file_ending" of dataset.json.',
     )

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Folder, Legend, Volume, notice_about
+from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Folder, Legend, Volume
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.files import distinct_images, names_by_path
@@ -17,7 +17,7 @@ from fedward_imaging.datasets.names import is_default_segment_name, stem_of
 from fedward_imaging.io.formats import NRRD, PICTURES, SEGMENTS, TIFF, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 
 MASK_FOLDERS = ("segmentations", "segmentation", "masks", "labels")
@@ -56,9 +56,9 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
     cases = [_case(name, group, channels) for name, group in zip(names, groups, strict=True)]
     if not any(case.images for case in cases):
         return None  # many scans beside one folder of masks, whose names are those of cases and not of organs
-    notices = notice_about(
+    notices = finding_about(
         [case.name for case, group in zip(cases, groups, strict=True) if len(group.images) > len(case.images)],
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "cases have images that match none of the dataset's channels",
         'Name each image after its channel, and list the channels under "channel_names" in a dataset.json.',
     )
@@ -123,9 +123,9 @@ def check_masks(folder: Folder) -> Folder:
     needed = [name for name in folder.label_values if len(folder.labels[name]) == 1 or label_name(name) in held]
     needed = [name for name in needed if name not in folder.undrawn and not folder.missing_is_empty]
     known = {"background", *map(label_name, folder.labels)}
-    notices = notice_about(
+    notices = finding_about(
         [case.name for case in folder.cases if not known.issuperset(map(label_name, case.masks))],
-        NoticeCode.FILES_UNUSED,
+        Code.FILES_UNUSED,
         "cases have masks that match none of the dataset's labels",
         'List every structure to segment under "labels" in dataset.json.',
     )

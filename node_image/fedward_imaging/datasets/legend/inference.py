@@ -7,13 +7,13 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from itertools import product
 
-from fedward_imaging.datasets.cases import Labels, Legend, Notice
+from fedward_imaging.datasets.cases import Labels, Legend
 from fedward_imaging.datasets.legend.declared import colour_text, declaration
 from fedward_imaging.datasets.legend.summaries import Summary
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.voxels.census import is_near, without_near
 from fedward_imaging.datasets.voxels.shades import GREY, WHITES
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -46,7 +46,7 @@ class Reading:
 
     labels: Labels
     legend: Legend = field(default_factory=Legend)
-    notices: tuple[Notice, ...] = ()
+    notices: tuple[SiteFinding, ...] = ()
 
     @property
     def line(self) -> str:
@@ -117,7 +117,7 @@ def _infer_numbers(masks: Summaries) -> Reading:
         return reading
     message = "each mask is numbered from 1 up to a different maximum, so the values may be instance IDs"
     remedy = "If all objects are of the same kind, merge them into one label in dataset.json instead:"
-    doubt = Notice(NoticeCode.LABELS_ASSUMED, len(values), message, remedy, setting=_joined(len(values)).line)
+    doubt = SiteFinding.of(Code.LABELS_ASSUMED, len(values), message, remedy, hint=_joined(len(values)).line)
     return Reading(labels, notices=(*reading.notices, doubt))
 
 
@@ -162,12 +162,12 @@ def _joined(count: int) -> Reading:
     reading = Reading(_ONE_LABEL, Legend(joins_objects=True))
     message = f"the masks have {count} values that look like instance IDs, so they are treated as one label"
     remedy = 'If they are different labels, name each under "labels" in dataset.json. Otherwise name the one label:'
-    notice = Notice(NoticeCode.LABELS_ASSUMED, count, message, remedy, setting=reading.line)
+    notice = SiteFinding.of(Code.LABELS_ASSUMED, count, message, remedy, hint=reading.line)
     return Reading(reading.labels, reading.legend, (notice,))
 
 
 def _assumed(reading: Reading, found: str) -> Reading:
     message = f"the masks have {found}, and each is treated as a separate label"
     remedy = "Name them in dataset.json, so that they mean the same at every site:"
-    notice = Notice(NoticeCode.LABELS_ASSUMED, len(reading.labels), message, remedy, setting=reading.line)
+    notice = SiteFinding.of(Code.LABELS_ASSUMED, len(reading.labels), message, remedy, hint=reading.line)
     return Reading(reading.labels, reading.legend, (notice,))

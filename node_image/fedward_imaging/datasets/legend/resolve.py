@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Folder, Legend, Notice, notice_about
+from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Folder, Legend
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered, read_declared
 from fedward_imaging.datasets.legend.inference import Reading, infer, infer_colours, palette_pairs
@@ -24,7 +24,7 @@ from fedward_imaging.datasets.legend.tool_files import (
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.reading import may_have_colours
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason
 
 _NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that the others have", "export it again")
@@ -123,7 +123,7 @@ def _by_value_lists(
     for value, name in sorted(names.items()):
         labels[spellings[label_name(name)]] |= {value}
     named = Reading(dict(labels), Legend(source=min(lists)))
-    notices = tuple(replace(each, setting=named.line) for each in reading.notices if unnamed)
+    notices = tuple(replace(each, hint=named.line) for each in reading.notices if unnamed)
     notices += _palette_notices(folder, summaries, Legend())
     return _for_all(replace(folder, labels=named.labels, notices=folder.notices + notices), named.legend)
 
@@ -190,11 +190,11 @@ def _with_declared_numbers(folder: Folder, paths: Sequence[Path]) -> Folder:
         )
     message = "label maps are in colour, but the labels are declared as numbers"
     remedy = "Give each colour the name of its label in dataset.json:"
-    notice = Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy, setting=reading.line)
+    notice = SiteFinding.of(Code.FIELDS_NOT_APPLIED, 1, message, remedy, hint=reading.line)
     return replace(folder, notices=(*folder.notices, notice))
 
 
-def _palette_notices(folder: Folder, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[Notice, ...]:
+def _palette_notices(folder: Folder, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[SiteFinding, ...]:
     """Return a warning about the masks whose palette assigns colours to indices differently from most other masks."""
     usual: dict[int, int] = {}
     for (index, colour), _ in palette_pairs(summaries.values()).most_common():
@@ -207,7 +207,7 @@ def _palette_notices(folder: Folder, summaries: Mapping[Path, Summary], legend: 
     message = "the palettes of the masks give one index different colours, or one colour different indices"
     if legend.colours:
         remedy = 'If the indices are the labels, give them as numbers under "labels" in dataset.json.'
-        return notice_about(names, NoticeCode.PALETTES_DIFFER, f"{message}; the colours decide", remedy)
+        return finding_about(names, Code.PALETTES_DIFFER, f"{message}; the colours decide", remedy)
     remedy = "If the colours are the labels, name them in dataset.json:"
     line = infer_colours(summaries.values()).line
-    return notice_about(names, NoticeCode.PALETTES_DIFFER, f"{message}; the indices decide", remedy, line)
+    return finding_about(names, Code.PALETTES_DIFFER, f"{message}; the indices decide", remedy, line)

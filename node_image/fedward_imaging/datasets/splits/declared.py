@@ -13,16 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import (
-    LISTED_FORMATS,
-    PAIRS_FORMAT,
-    TEST,
-    TRAINING,
-    VALIDATION,
-    Folder,
-    Notice,
-    notice_about,
-)
+from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TEST, TRAINING, VALIDATION, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.json_files import read_json
@@ -32,15 +23,15 @@ from fedward_imaging.datasets.splits.lists.search import HELD_OUT, Doubt, Source
 from fedward_imaging.datasets.splits.lists.wording import NOT_TEST
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
 _KEY = "splitFrom"
 _FOLDERS = ("folders",)
 _STRICTEST_FIRST = (TEST, VALIDATION, LEFT_OUT, TRAINING, NOT_TEST)
-UNCHOSEN_FOLDS = Notice(
-    NoticeCode.SPLIT_NOT_APPLIED,
+UNCHOSEN_FOLDS = SiteFinding.of(
+    Code.SPLIT_NOT_APPLIED,
     1,
     "the dataset has cross-validation folds, but chooses none, so they do not decide who validates",
     'To validate on one of them, set "validationFold" in dataset.json. Leave it out if you use --folds.',
@@ -111,13 +102,13 @@ def with_fault_as_notice(folder: Folder) -> Folder:
     if not folder.split_fault:
         return folder
     cause, remedy = folder.split_fault.cause, folder.split_fault.remedy
-    notice = Notice(
-        NoticeCode.SPLIT_NOT_APPLIED, 1, f"the job keeps its split, but {cause}", f"For a new job, {remedy}."
+    notice = SiteFinding.of(
+        Code.SPLIT_NOT_APPLIED, 1, f"the job keeps its split, but {cause}", f"For a new job, {remedy}."
     )
     return replace(folder, split_fault=None, notices=(*folder.notices, notice))
 
 
-def for_cross_validation(notices: Sequence[Notice], folder: Folder) -> list[Notice]:
+def for_cross_validation(notices: Sequence[SiteFinding], folder: Folder) -> list[SiteFinding]:
     """Return a dataset's warnings for a job with `data.fold`, which never tests the cases that a dataset holds out.
 
     Advice to choose one of the dataset's own folds would take the patients of that fold out of the test.
@@ -125,7 +116,7 @@ def for_cross_validation(notices: Sequence[Notice], folder: Folder) -> list[Noti
     kept = []
     has_own_folds = False
     for notice in notices:
-        if notice == UNCHOSEN_FOLDS or notice.setting.startswith('"validationFold"'):
+        if notice == UNCHOSEN_FOLDS or notice.hint.startswith('"validationFold"'):
             has_own_folds = True
         else:
             kept.append(notice)
@@ -137,11 +128,11 @@ def for_cross_validation(notices: Sequence[Notice], folder: Folder) -> list[Noti
         if not held_out:
             # That line would also release a test set that must stay untouched.
             remedy += f" To accept this, add {ignoring} to dataset.json."
-        kept.append(Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy))
+        kept.append(SiteFinding.of(Code.SPLIT_NOT_APPLIED, 1, message, remedy))
     if has_own_folds or any(case.side == VALIDATION for case in folder.cases):
         message = "the dataset's own split holds out cases, which no fold tests"
         remedy = f"If every patient may be trained on and tested in turn, add {ignoring} to dataset.json."
-        kept += notice_about(held_out, NoticeCode.CASES_LEFT_OUT, message, remedy)
+        kept += finding_about(held_out, Code.CASES_LEFT_OUT, message, remedy)
     return kept
 
 
@@ -444,7 +435,7 @@ def _is_one_of_several_columns(source: Source, sources: Iterable[Source]) -> boo
 
 def _disagreements(
     folder: Folder, description: Description, sources: Sequence[Source], trained: set[int]
-) -> Iterator[Notice]:
+) -> Iterator[SiteFinding]:
     """Warn about the cases that several sources, or the lists of one, put into different splits."""
     if description.split_from:
         # The user has already chosen among the sources.
@@ -469,7 +460,7 @@ def _disagreements(
         line = _line_that_chooses(first, involved, description)
     names = tuple(folder.cases[position].name for position in sorted(disputed))
     message = f"the dataset puts cases into different splits, and {outcome}"
-    yield Notice(NoticeCode.SPLIT_NOT_APPLIED, len(names), message, remedy, names, line)
+    yield SiteFinding.of(Code.SPLIT_NOT_APPLIED, len(names), message, remedy, names, line)
 
 
 def _line_that_chooses(source: Source, rivals: Sequence[Source], description: Description) -> str:
@@ -488,7 +479,7 @@ def _choice(folder: Folder, description: Description, found: Iterable[Source], *
     return setting(_KEY, _names(description, [*plain, *added]) or _FOLDERS[0])
 
 
-def _doubts(folder: Folder, description: Description, found: Sequence[Source], splits: Splits) -> Iterator[Notice]:
+def _doubts(folder: Folder, description: Description, found: Sequence[Source], splits: Splits) -> Iterator[SiteFinding]:
     """Warn about the files that are not followed, unless the split that is followed makes up for them."""
     trained = _trained(folder, splits)
     reported: set[Path] = set()
@@ -570,7 +561,7 @@ def _may_hold_missing_split(source: Source, splits: Splits) -> bool:
 
 def _doubt_notice(
     folder: Folder, description: Description, found: Sequence[Source], suspects: Sequence[Source]
-) -> Notice:
+) -> SiteFinding:
     """Return the warning about sources that share one doubt."""
     first = suspects[0]
     names = _names(description, suspects)
@@ -587,12 +578,12 @@ def _doubt_notice(
         remedy = f"If it is the split, list its cases in a {SPLIT}. Otherwise add the last line to dataset.json:"
         line = listed(names)
     ignoring = _choice(folder, description, found)
-    return Notice(NoticeCode.SPLIT_NOT_APPLIED, len(names), message, remedy, setting=f"{line}\n{ignoring}")
+    return SiteFinding.of(Code.SPLIT_NOT_APPLIED, len(names), message, remedy, hint=f"{line}\n{ignoring}")
 
 
 def _flaws(
     folder: Folder, description: Description, found: Sequence[Source], deciding: Sequence[Source], unlisted: set[int]
-) -> Iterator[Notice]:
+) -> Iterator[SiteFinding]:
     """Warn about followed sources that join cohorts, or that may mean to hold out the `unlisted` training cases."""
     for source in deciding:
         names = _unplaced_names(source, unlisted)
@@ -601,12 +592,12 @@ def _flaws(
             remedy = "List each case in full, one on a line. To ignore the file, add the last line to dataset.json:"
             ignoring = _choice(folder, description, [other for other in found if other.paths != source.paths])
             lines = f"{listed(_names(description, [source]))}: {listed(names, 3)}\n{ignoring}"
-            yield Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy, setting=lines)
+            yield SiteFinding.of(Code.SPLIT_NOT_APPLIED, 1, message, remedy, hint=lines)
             return
         if source.joins_cohorts and not source.is_own:
             message = "cohorts with different names fall into one split"
             remedy = 'Write "test" for a cohort that must not choose the model. If all is right, add to dataset.json:'
-            yield Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy, setting=_choice(folder, description, found))
+            yield SiteFinding.of(Code.SPLIT_NOT_APPLIED, 1, message, remedy, hint=_choice(folder, description, found))
 
 
 def _unplaced_names(source: Source, unlisted: set[int]) -> list[str]:

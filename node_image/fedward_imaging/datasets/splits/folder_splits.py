@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from itertools import compress
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.lists.wording import cohort_split, plain_split_of
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
 from fedward_imaging.datasets.splits.split_names import folder_split, is_container, split_within
 from fedward_imaging.datasets.words import folders_of
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 
 _MIN_NAMED = 5
 _MIN_SHARE = 0.1
@@ -57,7 +57,7 @@ def splits_of_file_names(cases: Sequence[Case]) -> list[str | None]:
     return [cohort_split(split, [stem]) for split, stem in zip(splits, stems, strict=True)]
 
 
-def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
+def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
     """Warn about cases that may be used for training although their folder or file name says validation or test."""
     folders = [_folders(root, case) for case in cases]
     splits = [folder_split(names) or _held_out_by(names) for names in folders]
@@ -70,9 +70,9 @@ def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice
         for case, split in zip(cases, splits, strict=True)
         if case.is_labelled and split in (VALIDATION, TEST) and case.side in (TRAINING, None)
     ]
-    return notice_about(
+    return finding_about(
         suspects if len(_of_labelled(cases, splits)) > 1 else [],
-        NoticeCode.SPLIT_NOT_APPLIED,
+        Code.SPLIT_NOT_APPLIED,
         "cases may be trained on, although their folder or file is named like a validation or test split",
         'To hold them out, list them under "test" or "validation" in dataset.json, or write {split} for that name '
         'in "scanPath" and "maskPath".',

@@ -6,14 +6,14 @@ import hashlib
 from dataclasses import replace
 from typing import Any, cast
 
-from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
+from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder
 from fedward_imaging.datasets.splits.patients import case_patients
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in
 from fedward_protocol.datasets.enrolment import Candidate
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_matching import Doubt, Matches
 from fedward_protocol.datasets.opt_outs import unconsented
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
 
 
@@ -64,7 +64,7 @@ def _content_of(checked: Checked[Any]) -> str:
     return hashlib.sha256(ascii(facts).encode()).hexdigest()
 
 
-def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice]:
+def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[SiteFinding]:
     """Return warnings about opt-out lines that do not name exactly one patient.
 
     Each warning lists the cases that are left out until the lines are corrected.
@@ -73,8 +73,8 @@ def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice
     for each in matches.objections():
         pairs = zip(folder.cases, case_patients(folder, data), strict=True)
         held = tuple(case.name for case, patient in pairs if patient in each.held)
-        code = NoticeCode.OPT_OUT_UNKNOWN if each.doubt is Doubt.NOBODY else NoticeCode.OPT_OUT_UNCLEAR
-        notices.append(Notice(code, len(each.lines), each.message, each.remedy, held))
+        code = Code.OPT_OUT_UNKNOWN if each.doubt is Doubt.NOBODY else Code.OPT_OUT_UNCLEAR
+        notices.append(SiteFinding.of(code, len(each.lines), each.message, each.remedy, held))
     return notices
 
 

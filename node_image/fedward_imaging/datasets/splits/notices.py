@@ -7,17 +7,17 @@ from collections.abc import Sequence
 from itertools import permutations
 from typing import Any
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder
 from fedward_imaging.datasets.splits.declared import for_cross_validation
 from fedward_imaging.datasets.splits.patients import joining_digest, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
 from fedward_imaging.datasets.splits.split import declared_splits, split_cases
 from fedward_imaging.datasets.voxels.findings import FINDINGS
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 
 
-def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[Notice]:
+def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[SiteFinding]:
     """Return the warnings about a dataset whose cases have been checked. A code can occur more than once."""
     usable = [each for each in checked if each.is_usable]
     notices = list(folder.notices)
@@ -33,45 +33,47 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
     return notices
 
 
-def reading_notices(folder: Folder, checked: Sequence[Checked[Any]]) -> list[Notice]:
+def reading_notices(folder: Folder, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
     """Return the warnings that reading single cases of a dataset has given."""
     usable = [each for each in checked if each.is_usable]
-    notices: list[Notice] = []
+    notices: list[SiteFinding] = []
     for code, (message, remedy) in FINDINGS.items():
-        if code != NoticeCode.SEGMENTS_ABSENT or not folder.missing_is_empty:
-            notices += notice_about([each.case.name for each in usable if code in each.findings], code, message, remedy)
+        if code != Code.SEGMENTS_ABSENT or not folder.missing_is_empty:
+            notices += finding_about(
+                [each.case.name for each in usable if code in each.findings], code, message, remedy
+            )
     undrawn = frozenset().union(*(folder.labels[name] for name in folder.undrawn))
-    notices += notice_about(
+    notices += finding_about(
         [each.case.name for each in usable if each.values and each.values & undrawn],
-        NoticeCode.UNDRAWN_LABEL_PRESENT,
+        Code.UNDRAWN_LABEL_PRESENT,
         'cases contain a label that dataset.json lists as "undrawn", so it is not trained on',
         'If it is annotated wherever it occurs, remove it from "undrawn".',
     )
     return [*notices, *_stray_notices(usable)]
 
 
-def _stray_notices(usable: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
+def _stray_notices(usable: Sequence[Checked[Any]]) -> tuple[SiteFinding, ...]:
     pixels = sum(each.strays.pixels for each in usable)
     shades = Counter(shade for each in usable for shade in each.strays.shades)
     commonest = ", ".join(shade for shade, _ in shades.most_common(5))
-    return notice_about(
+    return finding_about(
         [each.case.name for each in usable if each.strays.pixels],
-        NoticeCode.STRAY_PIXELS,
+        Code.STRAY_PIXELS,
         f"stray pixels or soft edges have values that belong to no label, such as {commonest}; these pixels, "
         f"{pixels:,} in total, are assigned to the most similar label or background around them",
         'If such a value is a small label, name it under "labels" in dataset.json. Otherwise no action is needed.',
     )
 
 
-def _copy_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:
+def _copy_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
     # A study of lesions has a copy of the scan for each lesion, which only the masks tell apart.
     of_lesions = (
         "If each represents a different lesion in the scan, keep them, and classify with --target and --lesion."
     )
     reads_masks = folder.has_masks or bool(data.lesion)
-    copies = notice_about(
+    copies = finding_about(
         [each.case.name for each in checked if each.copy_of is not None],
-        NoticeCode.CASES_REPEATED,
+        Code.CASES_REPEATED,
         "cases are copies of others, and are left out",
         "Remove the copies." if reads_masks else f"{of_lesions} Otherwise remove the copies.",
     )
@@ -81,15 +83,15 @@ def _copy_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -
             by_scan[digest].append(each)
     repeated = [group for group in by_scan.values() if len(group) > 1]
     if data.lesion:
-        return copies + notice_about(
+        return copies + finding_about(
             sorted(name for group in repeated for name in _of_one_lesion(group)),
-            NoticeCode.CASES_REPEATED,
+            Code.CASES_REPEATED,
             "cases mark the same place in the same scan, and count as one patient",
             "If they show the same lesion, keep only the case with its current mask and class.",
         )
-    return copies + notice_about(
+    return copies + finding_about(
         sorted(each.case.name for group in repeated for each in group),
-        NoticeCode.CASES_REPEATED,
+        Code.CASES_REPEATED,
         "cases have the same images but different labels, and count as one patient",
         f"{of_lesions} Otherwise keep one case with all current labels.",
     )
@@ -105,12 +107,12 @@ def _of_one_lesion(cases: Sequence[Checked[Any]]) -> set[str]:
     return names
 
 
-def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:
+def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
     splits = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
     placed = zip(checked, splits, declared_splits(folder, data), strict=True)
-    notices = notice_about(
+    notices = finding_about(
         [each.case.name for each, split, declared in placed if each.is_usable and not split and declared != TEST],
-        NoticeCode.CASES_LEFT_OUT,
+        Code.CASES_LEFT_OUT,
         "cases are not used: the dataset's split leaves them out, or holds out their patient",
         "If they are test cases, list them as such. Otherwise correct the split.",
         f"listed, but not in the folder: {folder.absent_names[0]}" if folder.absent_names else "",
@@ -118,5 +120,5 @@ def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) 
     if data.validation_fraction and VALIDATION not in splits:
         message = "no usable case is held out, so this site cannot evaluate the model"
         remedy = "Add a second patient, or list usable validation cases in the dataset's split."
-        notices += (Notice(NoticeCode.NO_VALIDATION_CASES, 1, message, remedy),)
+        notices += (SiteFinding.of(Code.NO_VALIDATION_CASES, 1, message, remedy),)
     return notices

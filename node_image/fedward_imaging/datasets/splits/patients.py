@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import Case, Checked, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.patient_patterns import PatientPatternError, find_patient
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
@@ -168,9 +168,9 @@ def check_patients_are_known(folder: Folder, data: Data, cases: Sequence[Case]) 
         return
     distinct = f"or add {setting('oneCasePerPatient', True)} to {DESCRIPTION} if each is another person's"
     for notice in folder.notices:
-        if notice.code == NoticeCode.PATIENT_UNKNOWN and notice.is_about_unread_file:
+        if notice.code == Code.PATIENT_UNKNOWN and notice.is_about_unread_file:
             remedy = f"repair that table, {distinct}"
-            explanation = f"{notice.message}. {notice.remedy} {notice.setting}".rstrip(". ")
+            explanation = f"{notice.message}. {notice.remedy} {notice.hint}".rstrip(". ")
             raise ExplainedError(Reason.MALFORMED, notice.message, explanation, remedy, distinct)
     description = read_description(folder.description) if folder.description else None
     # A map that only joins cases lists the people with several scans, and so leaves out the others on purpose.
@@ -186,13 +186,13 @@ def check_patients_are_known(folder: Folder, data: Data, cases: Sequence[Case]) 
     raise ExplainedError(Reason.MALFORMED, cause, f"{cause} ({listed(missed, 3)})", remedy)
 
 
-def patient_notices(folder: Folder, cases: Sequence[Case], data: Data) -> tuple[Notice, ...]:
+def patient_notices(folder: Folder, cases: Sequence[Case], data: Data) -> tuple[SiteFinding, ...]:
     """Warn about the `cases` without a patient, where others have one or the job has a pattern."""
     if not (data.patient_pattern or any(case.patient for case in cases)):
         return ()
-    return notice_about(
+    return finding_about(
         [case.name for case in cases if not has_declared_patient(case, folder, data)],
-        NoticeCode.PATIENT_UNKNOWN,
+        Code.PATIENT_UNKNOWN,
         "some cases have no declared patient, so each counts as a separate one",
         'Declare their patients, or set "oneCasePerPatient" in dataset.json. See docs/how-to/data.md#patients.',
     )

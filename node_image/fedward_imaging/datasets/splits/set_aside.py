@@ -10,12 +10,12 @@ import re
 from collections import defaultdict
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Folder, Notice
+from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.description import read_description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -57,14 +57,14 @@ def with_misspelt_entries(folder: Folder) -> Folder:
     return replace(folder, split_fault=RefusedError(Reason.MALFORMED, cause, remedy))
 
 
-def set_aside_notices(folder: Folder) -> list[Notice]:
+def set_aside_notices(folder: Folder) -> list[SiteFinding]:
     """Return a warning if entries of "setAside" in dataset.json, the list of cases to leave out, match no case."""
     positions = list(map(str, _unknown_entries(folder)))
     if not positions:
         return []
     message = f'entries of "setAside" in dataset.json name no case, and have no effect: number {", ".join(positions)}'
     remedy = "Remove the entry of a deleted case. For any other, give the name of the case, its file or its patient."
-    return [Notice(NoticeCode.SET_ASIDE_UNKNOWN, len(positions), message, remedy)]
+    return [SiteFinding.of(Code.SET_ASIDE_UNKNOWN, len(positions), message, remedy)]
 
 
 def _entries(folder: Folder) -> list[tuple[str, set[str]]]:

@@ -40,7 +40,7 @@ from fedward_imaging.datasets.splits.split_names import is_container
 from fedward_imaging.datasets.unread.nested_descriptions import nested_description_notices
 from fedward_imaging.datasets.unread.search import unread_description_notices
 from fedward_imaging.datasets.words import folders_of
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 
 
 def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
@@ -107,7 +107,7 @@ def settle(
     if description.split_from:
         return folder
     folder = _with_split_of_names(folder, description)
-    if any(each.code == NoticeCode.SPLIT_NOT_APPLIED and each.cases for each in folder.notices):
+    if any(each.code == Code.SPLIT_NOT_APPLIED and each.cases for each in folder.notices):
         return folder
     return replace(folder, notices=folder.notices + unfollowed_folder_notices(root, folder.cases))
 

@@ -12,14 +12,14 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import median
 
-from fedward_imaging.datasets.cases import SPLITS, Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import SPLITS, Case, Folder
 from fedward_imaging.datasets.near_duplicates.search import groups_of
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.patient_folders import are_named_patients, is_class_of
 from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient, original_name
 from fedward_imaging.datasets.splits.visits import is_category, pattern_of_visits, suspected_visits
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 
 _ORIGIN_COLUMN = re.compile(r"site|cent(er|re)|hospital|clinic|institution|scanner|vendor|manufacturer|device|source")
@@ -71,9 +71,9 @@ def find_suspects(folder: Folder, data: Data, *, may_use_classes: bool) -> list[
     return suspects
 
 
-def suspect_notices(folder: Folder, suspects: Sequence[Suspects], splits: Sequence[str]) -> list[Notice]:
+def suspect_notices(folder: Folder, suspects: Sequence[Suspects], splits: Sequence[str]) -> list[SiteFinding]:
     """Return a note about the suspects who share a split, or a warning if `splits` divides some of them."""
-    notices: list[Notice] = []
+    notices: list[SiteFinding] = []
     for each in suspects:
         used = [[position for position in group if splits[position] in SPLITS] for group in each.groups]
         groups = [group for group in used if len(group) > 1]
@@ -84,8 +84,8 @@ def suspect_notices(folder: Folder, suspects: Sequence[Suspects], splits: Sequen
             outcome = "so they share a split, but count as different patients"
         message = f"cases may be from the same patient, judging by {each.sign}, {outcome}"
         names = sorted(folder.cases[position].name for group in divided or groups for position in group)
-        for notice in notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, each.remedy, each.setting):
-            notices.append(replace(notice, needs_action=bool(divided)))
+        for notice in finding_about(names, Code.SAME_PATIENT_SUSPECTED, message, each.remedy, each.setting):
+            notices.append(notice if divided else notice.changed(severity="note"))
     return notices
 
 

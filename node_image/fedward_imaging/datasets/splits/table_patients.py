@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Case, Folder, notice_about
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, finding_about
 
 
 def with_table_patients(folder: Folder, patients: Mapping[str, str | None]) -> Folder:
@@ -20,9 +20,9 @@ def with_table_patients(folder: Folder, patients: Mapping[str, str | None]) -> F
 
 def with_warning_of_divided_patients(folder: Folder) -> Folder:
     """Add a warning if a patient of the table was taken for a placeholder, and so counts as several."""
-    notices = notice_about(
+    notices = finding_about(
         divided_cases(folder.cases),
-        NoticeCode.SAME_PATIENT_SUSPECTED,
+        Code.SAME_PATIENT_SUSPECTED,
         "a table gives all its cases the same patient, which is taken for a placeholder",
         "If they are one person's, declare that in dataset.json. Otherwise remove the table's column of patients.",
     )

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedward_imaging.datasets.cases import TEST, Case, Folder, Notice, Unused, notice_about
+from fedward_imaging.datasets.cases import TEST, Case, Folder, Unused
 from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_imaging.datasets.splits.set_aside import has_set_aside
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 
 _OF_HOSPITAL = Data(dataset="checked")
@@ -45,12 +45,12 @@ def _has_patient(case: Case, folder: Folder) -> bool:
     return bool(case.table_patient) or has_declared_patient(case, folder, _OF_HOSPITAL)
 
 
-def with_left_out_notice(notices: Sequence[Notice], left_out: Sequence[str]) -> list[Notice]:
+def with_left_out_notice(notices: Sequence[SiteFinding], left_out: Sequence[str]) -> list[SiteFinding]:
     """Add the warning about the `left_out` cases. It replaces the one that counts each of them as a patient."""
     names = set(left_out)
     kept = []
     for notice in notices:
-        is_replaced = notice.code == NoticeCode.PATIENT_UNKNOWN and notice.cases and names.issuperset(notice.cases)
+        is_replaced = notice.code == Code.PATIENT_UNKNOWN and notice.cases and names.issuperset(notice.cases)
         if not is_replaced:
             kept.append(notice)
     message = "scans without a declared patient are left out, because they may show an excluded or a test patient"
@@ -58,4 +58,4 @@ def with_left_out_notice(notices: Sequence[Notice], left_out: Sequence[str]) -> 
         'To use them, declare their patients: give each scan a row with its patient in the table, or set "patients" or '
         '"patientPattern" in dataset.json.'
     )
-    return [*kept, *notice_about(left_out, NoticeCode.PATIENT_UNKNOWN, message, remedy)]
+    return [*kept, *finding_about(left_out, Code.PATIENT_UNKNOWN, message, remedy)]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Folder, Notice, Suspicion
+from fedward_imaging.datasets.cases import Folder, Suspicion
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
@@ -21,7 +21,7 @@ from fedward_imaging.datasets.tables.table_search import Candidates, are_splits,
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import PATIENT, has_role
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import SEE_CHECK, Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
 
 
@@ -140,7 +140,7 @@ def read_beside_classes(
     check_declared_columns(folder, description)
     notices = list(dict.fromkeys(folder.notices))
     if any(each.topic is Topic.PATIENTS for each in proposals):
-        notices = [each for each in notices if each.code != NoticeCode.PATIENT_UNKNOWN]
+        notices = [each for each in notices if each.code != Code.PATIENT_UNKNOWN]
     return with_reasons(replace(folder, notices=tuple(notices)), candidates, wanted, description), proposals
 
 
@@ -163,10 +163,12 @@ def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedErro
     if not any(has_role(name, PATIENT) for name in names) or any(case.patient for case in folder.cases):
         return folder
     message = f"a table with the patients of the cases is not used, because {refused.cause}"
-    notice = Notice(NoticeCode.PATIENT_UNKNOWN, 1, message, f"To use it, {refused.remedy}.", is_about_unread_file=True)
+    notice = SiteFinding.of(
+        Code.PATIENT_UNKNOWN, 1, message, f"To use it, {refused.remedy}.", is_about_unread_file=True
+    )
     if isinstance(refused, TableError) and not is_named_labels(refused.path):
         # The message may leave the site, so it lacks the file's name.
-        notice = replace(notice, remedy=f"To use it, {refused.remedy}:", setting=refused.path.name)
+        notice = replace(notice.changed(remedy=f"To use it, {refused.remedy}:{SEE_CHECK}"), hint=refused.path.name)
     return replace(folder, notices=(*folder.notices, notice))
 
 

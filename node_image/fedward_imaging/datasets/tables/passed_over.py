@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from fedward_imaging.datasets.cases import Folder, Notice
+from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import at_site, setting
 from fedward_imaging.datasets.tables import columns
@@ -18,7 +18,7 @@ from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import has_targets, read_classes
 from fedward_imaging.datasets.tables.table_search import Candidates, declared_name
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
 
@@ -131,7 +131,7 @@ def _mentions_scans(table: Table, index: RowIndex, description: Description) -> 
     return lacks_header(table, index) or names_scans(table, index, description)
 
 
-def _notice(folder: Folder, reasons: Sequence[_Why], description: Description) -> Notice:
+def _notice(folder: Folder, reasons: Sequence[_Why], description: Description) -> SiteFinding:
     if folder.table:
         source = "another table gives the classes, and a second one"
         line = setting("labelTable", [declared_name(table.path, description) for table in folder.tables])
@@ -141,4 +141,4 @@ def _notice(folder: Folder, reasons: Sequence[_Why], description: Description) -
     message = f"{source} is not used, because {reasons[0].cause}"
     remedy = "If the table is meant, follow its advice below. Otherwise add the last line to dataset.json:"
     lines = [*(why.explanation for why in reasons), line]
-    return Notice(NoticeCode.FILES_UNUSED, len(reasons), message, remedy, setting="\n".join(lines))
+    return SiteFinding.of(Code.FILES_UNUSED, len(reasons), message, remedy, hint="\n".join(lines))

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Folder, Notice
+from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.description import Description, find_description
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import explain
@@ -20,6 +20,7 @@ from fedward_imaging.datasets.tables.unused_columns import selection_notices
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.pools import pooled_folders, pooled_name
+from fedward_protocol.findings import SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import BuiltInTask
@@ -98,7 +99,7 @@ def column_values(root: Path, folder: Folder, data: Data, column: str) -> dict[s
     return read_column(root, folder, data, column)[0]
 
 
-def read_column(root: Path, folder: Folder, data: Data, column: str) -> tuple[dict[str, str], list[Notice]]:
+def read_column(root: Path, folder: Folder, data: Data, column: str) -> tuple[dict[str, str], list[SiteFinding]]:
     """Return the result of `column_values`, and warnings about which of a patient's scans the rows describe."""
     files, _ = walk(root)
     tables, faults = _tables(root, files, [column])
@@ -126,7 +127,7 @@ def _tables(root: Path, files: Sequence[Path], names: Sequence[str]) -> tuple[li
 
 def _cells(
     column: str, tables: Sequence[Table], faults: Sequence[TableError], index: RowIndex, description: Description
-) -> tuple[dict[str, str], list[Notice]]:
+) -> tuple[dict[str, str], list[SiteFinding]]:
     """Return each case's value in a subgroup column, from all `tables` that have this column and name scans.
 
     Cases without a value are left out. `faults` are the errors of the tables that could not be read. The second
@@ -139,7 +140,7 @@ def _cells(
         if class_name(column) in map(class_name, fault.columns):
             raise fault
     cells: dict[str, str] = {}
-    notices: list[Notice] = []
+    notices: list[SiteFinding] = []
     unrelated: list[RefusedError] = []
     for table in (each for each in tables if columns.has_column(each, column)):
         # What dataset.json declares may be about another table.

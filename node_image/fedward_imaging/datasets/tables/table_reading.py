@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, zip_longest
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, Suspicion
+from fedward_imaging.datasets.cases import Case, Folder, Suspicion
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.lists.wording import cohort_split
@@ -33,6 +33,7 @@ from fedward_imaging.datasets.tables.unused_columns import (
 )
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
+from fedward_protocol.findings import SiteFinding
 from fedward_protocol.text import listed
 
 
@@ -56,7 +57,7 @@ class Reading:
     wanted: Wanted
     findings: Mapping[str, str]
     tables: tuple[Table, ...]
-    notices: tuple[Notice, ...]
+    notices: tuple[SiteFinding, ...]
     sources: Mapping[str, str]
     columns: Mapping[str, tuple[str, ...]]
     proposals: Sequence[Proposal] = ()

@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Case, Notice, Suspicion, notice_about
+from fedward_imaging.datasets.cases import Case, Suspicion
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.tables import columns
@@ -22,7 +22,7 @@ from fedward_imaging.datasets.words import folder_words
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import has_role
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.text import listed
 
 _MIN_GROUPS = 5
@@ -64,7 +64,7 @@ def suspected_column(table: Table, unused: Sequence[int], cases: Sequence[Case])
 
 def unclear_cell_notices(
     tables: Sequence[Table], wanted: Wanted, cases: Sequence[Case], description: Description
-) -> tuple[Notice, ...]:
+) -> tuple[SiteFinding, ...]:
     """Warn about -1 and blank cells in a target's column, unless dataset.json declares what they mean.
 
     By default -1 is a class of its own, and a blank is unknown. Often they mean "uncertain" and "not found" instead.
@@ -100,7 +100,7 @@ def unclear_cell_notices(
     notices = []
     for found, statement in kinds:
         message = f"{statement} {listed(found)}"
-        for notice in notice_about(_all_of(found), NoticeCode.CELLS_UNCLEAR, message, remedy, line):
+        for notice in finding_about(_all_of(found), Code.CELLS_UNCLEAR, message, remedy, line):
             notices.append(notice if found is blank else replace(notice, misread_targets=tuple(found)))
     return tuple(notices)
 
@@ -117,7 +117,7 @@ def _cases_by_cell(tables: Sequence[Table], target: str, cases: Sequence[Case]) 
     return dict(by_value)
 
 
-def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Case]) -> tuple[Notice, ...]:
+def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
     """Warn about scans that no row selects, rows that select no scan, and columns that may be meant to select.
 
     `cases` has the scans in the order of their positions, with their classes.
@@ -129,27 +129,27 @@ def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Cas
     aspects = " and ".join(dict.fromkeys(selection.columns.values()))
     ignoring = declaration([table.columns[column] for column in selection.columns], selects=False)
     unselected = selection.unselected.union(*selection.other_scans.values())
-    notices = notice_about(
+    notices = finding_about(
         names_of(scan for scan in unselected if not cases[scan].classes),
-        NoticeCode.CLASS_UNKNOWN,
+        Code.CLASS_UNKNOWN,
         f"scans are left out, because a column selects among a patient's scans by {aspects}, and no row selects them",
         "If their classes are known, add rows for them. If a row describes all scans of its patient, add to "
         "dataset.json:",
         ignoring,
     )
     idle = [each for each in selection.named if not selection.scans[each.row.line]]
-    notices += notice_about(
+    notices += finding_about(
         names_of(scan for each in idle for scan in each.scans),
-        NoticeCode.CELLS_UNCLEAR,
+        Code.CELLS_UNCLEAR,
         f"rows of these patients are not used, because no scan's path shows their {aspects}",
         f"Correct the paths or the cells in line {listed(str(each.row.line) for each in idle)}, unless those scans "
         "are missing. If a row describes all scans of its patient, add to dataset.json:",
         ignoring,
     )
     for column, lines in selection.doubts.items():
-        notices += notice_about(
+        notices += finding_about(
             names_of(scan for line in lines for scan in selection.scans[line]),
-            NoticeCode.CELLS_UNCLEAR,
+            Code.CELLS_UNCLEAR,
             "a row labels all scans of its patient, although a column seems to select among them; its cell is blank, "
             "or the scans' paths do not clearly show its value",
             'Fill in the cell, with "both" for two sides, and put its value into the paths, as in P01_left.png. If '

@@ -8,19 +8,19 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Labels, Notice, notice_about
+from fedward_imaging.datasets.cases import Case, Folder, Labels
 from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
 
 
 def nested_description_notices(
     root: Path, folder: Folder, files: Sequence[Path], followed: Description
-) -> tuple[Notice, ...]:
+) -> tuple[SiteFinding, ...]:
     """Return a warning if a dataset.json that is nearer to a case than the `followed` one contradicts its reading."""
     nested: dict[Path, Description] = {}
     for path in files:
@@ -34,9 +34,9 @@ def nested_description_notices(
     for case in folder.cases:
         if contradicting := _contradicting(case, nested, followed):
             cases_by_path[relative_path(root, contradicting.folder / DESCRIPTION)].append(case.name)
-    return notice_about(
+    return finding_about(
         [name for names in cases_by_path.values() for name in names],
-        NoticeCode.FIELDS_NOT_APPLIED,
+        Code.FIELDS_NOT_APPLIED,
         f"cases lie below a further {DESCRIPTION} that numbers the channels or labels differently, and is not followed",
         "If it is right, store these cases like the others. Then remove it:",
         listed(cases_by_path),

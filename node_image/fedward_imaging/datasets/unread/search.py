@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.files import walk
@@ -19,9 +19,9 @@ from fedward_imaging.datasets.splits.lists.listings import table_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, name_columns
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUTS
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
@@ -95,7 +95,7 @@ def misnamed_description(root: Path) -> Unread | None:
     return Unread(relative_path(root, found.path), found.kind) if found else None
 
 
-def unread_description_notices(root: Path, files: Sequence[Path], followed: Description) -> tuple[Notice, ...]:
+def unread_description_notices(root: Path, files: Sequence[Path], followed: Description) -> tuple[SiteFinding, ...]:
     """Warn about further descriptions that give Fedward's own fields other values than dataset.json does."""
     names = []
     for suspect in _suspects(root, files):
@@ -106,7 +106,7 @@ def unread_description_notices(root: Path, files: Sequence[Path], followed: Desc
                     names.append(relative_path(root, suspect.path))
     message = f"a file that looks like a description has fields that {DESCRIPTION} lacks, and is not read"
     remedy = f"If it applies, {_REMEDIES[Kind.DESCRIPTION]}. Then move it out of the dataset:"
-    return (Notice(NoticeCode.FIELDS_NOT_APPLIED, len(names), message, remedy, setting=listed(names)),) if names else ()
+    return (SiteFinding.of(Code.FIELDS_NOT_APPLIED, len(names), message, remedy, hint=listed(names)),) if names else ()
 
 
 def _suspects(root: Path, files: Sequence[Path]) -> Iterator[Suspect]:

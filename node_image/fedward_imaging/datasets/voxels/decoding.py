@@ -26,7 +26,7 @@ from fedward_imaging.datasets.voxels.strays import foreign_shades, without_stray
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.image_file import ImageFile, unreadable
 from fedward_imaging.io.reading import read_file
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 
 _NAMED_SHADES = 5
@@ -44,7 +44,7 @@ class Decoder:
     """
 
     def __init__(self, known: frozenset[int] | None) -> None:
-        self.findings: set[NoticeCode] = set()
+        self.findings: set[Code] = set()
         self._known = known
         self._is_binary = known is None or len(known) == 2
         self._stray_pixels: Counter[str] = Counter()

@@ -18,7 +18,7 @@ from fedward_imaging.io.alignment import align, restore_cropped
 from fedward_imaging.io.image_file import ImageFile, unreadable
 from fedward_imaging.io.reading import read_file, read_grid
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -36,7 +36,7 @@ class LabelMap:
     file: ImageFile
     legend: Labels
     present: frozenset[int]
-    findings: frozenset[NoticeCode] = frozenset()
+    findings: frozenset[Code] = frozenset()
     strays: Strays = field(default_factory=Strays)
 
 
@@ -104,7 +104,7 @@ def _read_segments(file: ImageFile, labels: Labels, undrawn: tuple[str, ...]) ->
         raise RefusedError(
             Reason.LABEL_CONVENTION, "a segmentation has values that belong to no segment", "save it again"
         )
-    return canvas.finish({NoticeCode.SEGMENTS_ABSENT} if absent else set())
+    return canvas.finish({Code.SEGMENTS_ABSENT} if absent else set())
 
 
 def _read_masks(case: Case, labels: Labels) -> LabelMap:
@@ -155,7 +155,7 @@ class _Canvas:
             after = np.array([self._number(self._names[number] | {name}) for number in numbers], np.uint16)
             plane[inside] = after[np.searchsorted(numbers, before)]
 
-    def finish(self, findings: set[NoticeCode]) -> LabelMap:
+    def finish(self, findings: set[Code]) -> LabelMap:
         painted = defaultdict(set)
         for number in distinct_values(self.file.values):
             for name in self._names[number]:

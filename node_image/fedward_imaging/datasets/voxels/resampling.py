@@ -16,7 +16,7 @@ from fedward_imaging.io.image_file import ImageFile
 from fedward_imaging.io.reading import read_grid
 from fedward_imaging.io.regridding import inside, regrid, resample_image
 from fedward_protocol.datasets.channels import is_ct
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MIN_OVERLAP = 0.5
@@ -43,7 +43,7 @@ def is_slightly_shifted(source: Grid, target: Grid) -> bool:
 
 
 def resample_channel(
-    values: NDArray[np.float32], source: Grid, target: Grid, name: str, findings: set[NoticeCode] | None = None
+    values: NDArray[np.float32], source: Grid, target: Grid, name: str, findings: set[Code] | None = None
 ) -> NDArray[Any]:
     """Interpolate a channel (X, Y, Z) linearly, and add a warning to `findings` if much of it is filled in.
 
@@ -53,7 +53,7 @@ def resample_channel(
     resampled = resample_image(values, source, target, is_ct=is_ct(name))
     _check_overlap(resampled.coverage, source, target, name)
     if resampled.is_padded and findings is not None:
-        findings.add(NoticeCode.CHANNEL_PADDED)
+        findings.add(Code.CHANNEL_PADDED)
     return resampled.values
 
 

@@ -32,7 +32,7 @@ from fedward_imaging.io.palettes import border_of
 from fedward_imaging.io.reading import read_file, read_grid
 from fedward_imaging.io.regridding import choose_grid_channel, reaches_beyond
 from fedward_protocol.datasets.channels import is_ct
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MAX_SHARE_OF_BORDER = 0.9
@@ -63,7 +63,7 @@ class Scan:
     labels: NDArray[np.uint16]
     affine: Affine
     legend: Labels = field(default_factory=dict)
-    findings: frozenset[NoticeCode] = frozenset()
+    findings: frozenset[Code] = frozenset()
     is_turned: bool = False
     slices: DrawnSlices | None = None
     lesion: Lesion | None = None
@@ -80,7 +80,7 @@ class Images:
     image: NDArray[np.float32]
     affine: Affine
     grid: Grid
-    findings: frozenset[NoticeCode] = frozenset()
+    findings: frozenset[Code] = frozenset()
 
     @property
     def is_turned(self) -> bool:
@@ -112,7 +112,7 @@ def read_lesion(case: Case, channels: Sequence[str]) -> Scan:
     assert case.lesion is not None
     if not (case.label or case.masks):
         scan = _without_labels(read_images(case, channels))
-        return replace(scan, findings=scan.findings | {NoticeCode.LESION_ABSENT})
+        return replace(scan, findings=scan.findings | {Code.LESION_ABSENT})
     label_map = read_label_map(case, case.lesion.labels)
     if unnamed := label_map.present.difference({0}, *case.lesion.labels.values()):
         cause = f"a mask contains the value {min(unnamed)}, which is not a declared label"
@@ -124,11 +124,11 @@ def read_lesion(case: Case, channels: Sequence[str]) -> Scan:
     for value in {value for name in case.lesion.names for value in scan.legend[name]}:
         mask |= labels == value
     lesion = largest_lesion(mask)
-    findings = scan.findings - {NoticeCode.SEGMENTS_ABSENT}
+    findings = scan.findings - {Code.SEGMENTS_ABSENT}
     if lesion is None:
-        findings |= {NoticeCode.LESION_ABSENT}
+        findings |= {Code.LESION_ABSENT}
     elif lesion.has_others:
-        findings |= {NoticeCode.SEVERAL_LESIONS}
+        findings |= {Code.SEVERAL_LESIONS}
     return replace(scan, legend={}, slices=None, findings=findings, lesion=lesion)
 
 
@@ -164,7 +164,7 @@ def read_images(case: Case, channels: Sequence[str]) -> Images:
     """
     if case.fault and case.fault[0] not in (Reason.LABEL_MISSING, Reason.LABEL_CONVENTION):
         raise RefusedError(*case.fault)
-    findings: set[NoticeCode] = set()
+    findings: set[Code] = set()
     image, reference, _ = _read_channels(case, channels, findings)
     return Images(image, reference.affine, reference.grid, frozenset(findings))
 
@@ -177,12 +177,12 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
     if resampled_from:
         drawn = ~np.isin(aligned, [0, *label_map.legend.get(IGNORE, ())])
         if any(reaches_beyond(drawn, reference.grid, grid) for grid in resampled_from):
-            findings.add(NoticeCode.LABEL_OUTSIDE_CHANNEL)
+            findings.add(Code.LABEL_OUTSIDE_CHANNEL)
     labels = np.asfortranarray(reference.grid.to_ras(aligned), np.uint16)
     if min(labels.strides) < 0 or not labels.flags.writeable:  # torch takes neither
         labels = labels.copy(order="F")
     if _has_label_for_background(labels, label_map.legend):
-        findings.add(NoticeCode.LABEL_COVERS_MOST)
+        findings.add(Code.LABEL_COVERS_MOST)
     is_turned = case.lesion is not None and reference.grid.is_turned
     scan = Scan(
         image,
@@ -197,7 +197,7 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
     return _ignoring_undrawn_slices(scan, label_map.present) if has_undrawn_slices else scan
 
 
-def _aligned_labels(file: ImageFile, reference: ImageFile, case: Case, findings: set[NoticeCode]) -> NDArray[Any]:
+def _aligned_labels(file: ImageFile, reference: ImageFile, case: Case, findings: set[Code]) -> NDArray[Any]:
     width, height, pages = file.grid.shape
     if file.is_raster and pages > 1 and reference.grid.shape == (width, height, 1):
         remedy = (
@@ -228,7 +228,7 @@ def _aligned_labels(file: ImageFile, reference: ImageFile, case: Case, findings:
         remedy = 'give "resampleTo" the channel on which it was drawn'
         raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
     if reaches_beyond(file.values[..., 0], file.grid, reference.grid):
-        findings.add(NoticeCode.LABEL_CUT_OFF)
+        findings.add(Code.LABEL_CUT_OFF)
     return resample_labels(file.values[..., 0], file.grid, reference.grid)
 
 
@@ -253,7 +253,7 @@ def _has_label_for_background(labels: NDArray[np.uint16], legend: Labels) -> boo
 
 
 def _read_channels(
-    case: Case, channels: Sequence[str], findings: set[NoticeCode]
+    case: Case, channels: Sequence[str], findings: set[Code]
 ) -> tuple[NDArray[np.float32], ImageFile, list[Grid]]:
     """Read a case's channels into one array. A channel that the case is allowed to lack is filled with zeros.
 
@@ -310,7 +310,7 @@ def _grid_channel(case: Case, channels: Sequence[str]) -> str:
 
 
 def _aligned_channel(
-    file: ImageFile, reference: ImageFile, case: Case, names: tuple[str, str], findings: set[NoticeCode]
+    file: ImageFile, reference: ImageFile, case: Case, names: tuple[str, str], findings: set[Code]
 ) -> NDArray[Any] | None:
     """Return a channel's voxels on the axes of `reference`, or None if "resampleTo" requires resampling them.
 
@@ -342,7 +342,7 @@ def _without(case: Case, missing: Sequence[str]) -> RefusedError:
     return RefusedError(Reason.MODALITY_MISSING, f"{cause}, but it has an image file that is not read", remedy)
 
 
-def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCode]) -> NDArray[Any]:
+def _channel(file: ImageFile, volume: Volume, name: str, findings: set[Code]) -> NDArray[Any]:
     values = file.values
     count = values.shape[3]
     expected = 1 if volume.channel is None else volume.channels
@@ -353,7 +353,7 @@ def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCod
     if file.is_colour and expected == 1:
         if (values == values[..., :1]).all():
             return values[..., 0]
-        findings.add(NoticeCode.COLOUR_DROPPED)
+        findings.add(Code.COLOUR_DROPPED)
         return np.asarray(values @ LUMA)
     if expected is not None and count > expected:
         remedy = f"save each time point as a file; if they are channels, keep only {expected} or name them all"
@@ -363,7 +363,7 @@ def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCod
     return values[..., volume.channel or 0]
 
 
-def _fill(values: NDArray[np.float32], name: str, findings: set[NoticeCode]) -> None:
+def _fill(values: NDArray[np.float32], name: str, findings: set[Code]) -> None:
     """Replace NaN by the background, which is 0 except in CT, and infinity by the extreme values."""
     if np.isfinite([values.min(), values.max()]).all():
         return
@@ -373,4 +373,4 @@ def _fill(values: NDArray[np.float32], name: str, findings: set[NoticeCode]) -> 
     lowest = float(values.min(where=is_finite, initial=np.inf))
     highest = float(values.max(where=is_finite, initial=-np.inf))
     np.nan_to_num(values, copy=False, nan=lowest if is_ct(name) else 0, neginf=lowest, posinf=highest)
-    findings.add(NoticeCode.VALUES_FILLED)
+    findings.add(Code.VALUES_FILLED)

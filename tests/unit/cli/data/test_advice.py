@@ -55,7 +55,7 @@ def check(root, **fields):
     """Return the survey of the data check, and its advice by code."""
     data = data_with(**fields)
     found = check_folders([root], data, targets=data.wanted_classes).surveys[root]
-    return found, {each.code: f"{each.remedy} {each.setting}" for each in (*found.problems, *found.notices)}
+    return found, {each.code: f"{each.remedy} {each.hint}" for each in (*found.problems, *found.notices)}
 
 
 @pytest.mark.parametrize(

@@ -185,7 +185,7 @@ def test_suspected_visits_get_a_line_to_paste(tmp_path):
     names = ["ALWI_003", "ALWI_007", "DAPA_002", "DAPA_007"]
     notices = survey(nnunet(tmp_path, names)).notices
     (notice,) = (each for each in notices if each.code == "SamePatientSuspected")
-    pattern = json.loads("{" + notice.setting + "}")["patientPattern"]
+    pattern = json.loads("{" + notice.hint + "}")["patientPattern"]
     assert patients_of(names, pattern) == ["ALWI", "ALWI", "DAPA", "DAPA"]
 
 

@@ -245,7 +245,7 @@ def test_a_plainly_named_list_that_cannot_be_placed_stops(root, files):
 def test_a_doubtful_source_gets_one_warning_whose_lines_follow_and_ignore_it(root, files, followed, ignored):
     assert read(root, files) == (ignored, 1)
     notices = open_dataset(root, Selection.for_check()).folder.notices
-    [lines] = (each.setting.splitlines() for each in notices if each.code == "SplitNotApplied")
+    [lines] = (each.hint.splitlines() for each in notices if each.code == "SplitNotApplied")
     for line, splits in zip(lines, (followed, ignored), strict=True):
         assert read(root, {"dataset.json": json.loads(f"{{{line}}}")}) == (splits, 0)
 
@@ -258,7 +258,7 @@ def test_a_case_that_one_source_leaves_out_does_not_train_for_another(root):
 def test_the_warning_about_unlisted_cases_quotes_a_name_that_fits_none(root):
     put(root, {"train.txt": TRAIN + VAL, "test.txt": ["c20", "x21"]})
     [warning] = (each for each in survey(root).notices if each.code == "CasesLeftOut")
-    assert "x21" in warning.setting
+    assert "x21" in warning.hint
     assert "x21" not in warning.message + warning.remedy
 
 

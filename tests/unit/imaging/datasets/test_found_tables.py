@@ -28,7 +28,7 @@ def classes(root, target="grade", wanted=()):
 
 
 def settings(root, target="grade"):
-    return {each.code: each.setting for each in survey(root, targets={target: ()}).notices if each.code != "ClassTiny"}
+    return {each.code: each.hint for each in survey(root, targets={target: ()}).notices if each.code != "ClassTiny"}
 
 
 def follow(root, line):

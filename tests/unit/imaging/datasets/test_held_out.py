@@ -71,7 +71,7 @@ def test_an_exclusion_that_may_concern_a_used_case_stops_the_site(root, name, te
 def test_a_second_description_with_other_fields_gets_a_warning(root):
     declare(root, labels={"spot": 255})
     put(root, "Meier/dataset.json", '{"patients": {"c10": "A", "c11": "A"}}')
-    assert warnings_of(root)["FieldsNotApplied"].setting == "Meier/dataset.json"
+    assert warnings_of(root)["FieldsNotApplied"].hint == "Meier/dataset.json"
 
 
 def test_files_that_hold_no_case_out_do_not_stop_the_site(tmp_path):

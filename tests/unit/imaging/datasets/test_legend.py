@@ -57,7 +57,7 @@ def blurred(mask):
 
 
 def follow_remedy(root):
-    declare(root, **json.loads("{" + [each.setting for each in find_cases(root).notices if each.setting][-1] + "}"))
+    declare(root, **json.loads("{" + [each.hint for each in find_cases(root).notices if each.hint][-1] + "}"))
 
 
 @pytest.mark.parametrize("background", [0, 255])

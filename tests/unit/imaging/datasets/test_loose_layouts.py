@@ -121,8 +121,8 @@ def test_the_offered_pattern_of_patients_fits_the_names(tmp_path, name):
     lay_out(tmp_path, f"images/{name}.png", f"masks/{name}.png")
     notice = warnings_of(tmp_path)["SamePatientSuspected"]
     assert notice.remedy.endswith(":")
-    assert "fedward data check" in notice.remedy_without_setting
-    declare(tmp_path, **json.loads("{" + notice.setting + "}"))
+    assert "fedward data check" in notice.finding.remedy
+    declare(tmp_path, **json.loads("{" + notice.hint + "}"))
     assert (survey(tmp_path).patients, warnings_of(tmp_path)) == (6, {})
 
 

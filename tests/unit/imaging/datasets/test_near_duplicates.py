@@ -124,7 +124,7 @@ def test_a_drawn_split_keeps_near_copies_together_as_different_patients(tmp_path
 def test_near_copies_of_declared_patients_stay_together_too(tmp_path, declared):
     found = checked(write_pictures(tmp_path, twins(), oneCasePerPatient=True, **declared))
     assert divided(splits_of(found)) == []
-    assert [each.needs_action for each in found.notices() if each.code == "NearCopies"] == [False]
+    assert [each.finding.needs_action for each in found.notices() if each.code == "NearCopies"] == [False]
 
 
 def test_the_scans_of_one_declared_patient_give_no_warning(tmp_path):
@@ -144,7 +144,7 @@ def test_copies_stay_in_training_with_a_warning_if_nothing_else_would_train(tmp_
     (write_pictures(tmp_path, twins(2)) / "split.json").write_text(json.dumps(split))
     found = checked(tmp_path)
     assert len(found.used) == 4
-    assert [each.needs_action for each in found.notices() if each.code == "NearCopies"] == [True]
+    assert [each.finding.needs_action for each in found.notices() if each.code == "NearCopies"] == [True]
 
 
 def test_near_copies_leave_no_split_empty(tmp_path):

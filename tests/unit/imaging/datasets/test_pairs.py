@@ -230,7 +230,7 @@ def test_the_studies_of_a_dozen_patients_stay_together(tmp_path):
 )
 def test_folders_that_may_be_patients_are_not_parted_silently(tmp_path, folders, patients):
     in_folders(tmp_path, folders)
-    assert [each.setting for each in survey(tmp_path).notices if each.setting] == ['"patientFolder": 1']
+    assert [each.hint for each in survey(tmp_path).notices if each.hint] == ['"patientFolder": 1']
     declare(tmp_path, patientFolder=1)
     assert (survey(tmp_path).patients, find_cases(tmp_path).notices) == (patients, ())
 

@@ -34,7 +34,7 @@ def read(root, files, patients=PATIENTS, target="dx"):
 
 
 def warnings(root, target="dx"):
-    return [(each.code, each.setting) for each in find_classified(root, {target: ()}).notices]
+    return [(each.code, each.hint) for each in find_classified(root, {target: ()}).notices]
 
 
 def refusal(root):

@@ -96,7 +96,7 @@ CT_FIRST = {"channel_names": ["CT", "PET"], "labels": {"background": 0, "liver":
 
 
 def unapplied(folder):
-    return [notice.setting for notice in folder.notices if notice.code == "FieldsNotApplied"]
+    return [notice.hint for notice in folder.notices if notice.code == "FieldsNotApplied"]
 
 
 @pytest.mark.parametrize("below", ["", "test", "2024/test"])

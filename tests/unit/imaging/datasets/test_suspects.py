@@ -72,7 +72,7 @@ def test_suspects_share_a_split_and_stay_different_patients(tmp_path, names, is_
     assert set(splits_of(found).values()) == {"training", "validation", "test"}
     assert len({each.patient for each in found.used}) == len(names)
     assert "PatientsUndeclared" in traits_of(cases_of_job(found).listed, DATA)
-    assert [each.needs_action for each in about_suspects(found)] == [False]
+    assert [each.finding.needs_action for each in about_suspects(found)] == [False]
     assert "split" not in found.dataset.folder.sources
 
 
@@ -99,7 +99,7 @@ def test_a_prefix_of_a_class_a_scanner_or_a_centre_is_no_patient(tmp_path, names
 def test_a_few_large_groups_are_left_to_the_user(tmp_path):
     names = numbered(["berlin", "paris", "rome"], 10)
     found = checked(write(tmp_path, names))
-    assert (found.drawn_with, [each.needs_action for each in about_suspects(found)]) == ({}, [True])
+    assert (found.drawn_with, [each.finding.needs_action for each in about_suspects(found)]) == ({}, [True])
     assert about_suspects(checked(write(tmp_path, names, {"oneCasePerPatient": True}))) == []
 
 
@@ -162,7 +162,7 @@ def test_a_slice_or_a_side_is_no_part_of_the_patient(tmp_path, names):
 def test_grouping_empties_no_split_and_then_warns(tmp_path):
     found = checked(write(tmp_path, numbered(["P01", "P02"], 5)))
     assert set(splits_of(found).values()) == {"training", "validation", "test"}
-    assert [each.needs_action for each in about_suspects(found)] == [True]
+    assert [each.finding.needs_action for each in about_suspects(found)] == [True]
 
 
 def test_a_pattern_that_misses_cases_stops_until_they_are_declared(tmp_path):

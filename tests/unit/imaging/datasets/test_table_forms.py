@@ -57,7 +57,7 @@ def scanners(tmp_path):
 def test_folders_give_the_classes_with_the_reason_why_a_table_does_not(scanners, header, row, cause):
     write(scanners / "Meier.csv", header, [row.format(n, "ab"[n % 2]) for n in NUMBERS[1:]])
     [notice] = find_classified(scanners, DX).notices
-    reason, line = notice.setting.splitlines()
+    reason, line = notice.hint.splitlines()
     assert (notice.code, reason.startswith(f"Meier.csv {cause}")) == ("FilesUnused", True)
     assert "Meier" not in notice.message
     declare(scanners, **json.loads(f"{{{line}}}"))
@@ -67,7 +67,7 @@ def test_folders_give_the_classes_with_the_reason_why_a_table_does_not(scanners,
 def test_without_a_target_a_table_beside_folders_gets_a_warning(scanners):
     write(scanners / "clinic.csv", "image,class", [f"e{n:02},{'ab'[n % 2]}" for n in NUMBERS])
     [notice] = find_classified(scanners).notices
-    assert "clinic.csv is not used, as no target is named" in notice.setting
+    assert "clinic.csv is not used, as no target is named" in notice.hint
 
 
 def test_a_table_that_repeats_the_folders_or_lacks_the_target_is_mentioned_without_a_warning(scanners):
@@ -84,7 +84,7 @@ def test_a_second_table_with_other_classes_gets_a_warning(images):
     write(images / "labels.csv", "image,dx", [f"e{n:02},{'ab'[n % 2]}" for n in NUMBERS])
     write(images / "corrected.csv", "image,dx", [f"e{n:02},{'ab'[n % 3 > 0]}" for n in NUMBERS])
     [notice] = find_classified(images, DX).notices
-    assert "corrected.csv is not used, as labels.csv takes precedence" in notice.setting
+    assert "corrected.csv is not used, as labels.csv takes precedence" in notice.hint
     declare(images, labelTable="labels.csv")
     assert find_classified(images, DX).notices == ()
 

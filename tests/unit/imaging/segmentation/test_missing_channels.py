@@ -60,7 +60,7 @@ def test_a_misnamed_file_is_shown_at_the_site_and_keeps_its_case_out(tmp_path, w
     (problem,) = (each for each in survey(tmp_path, may_lack_channels=True).problems if each.code == "ModalityMissing")
 
     assert problem.cases == ("case_0",)
-    assert (tmp_path / wrong).name in problem.setting
+    assert (tmp_path / wrong).name in problem.hint
     assert (tmp_path / wrong).name not in problem.message + problem.remedy
 
 

@@ -1,14 +1,26 @@
-"""The codes of warnings about datasets. Only codes and counts leave a site."""
+"""Errors, warnings and notes: their one type, and their codes. Of a dataset, only codes and counts leave a site."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from typing import Literal
+
+from pydantic import Field
+
+from fedward_protocol.records import Record
+from fedward_protocol.text import listed
+
+Severity = Literal["error", "warning", "note"]
+"""An error has ended the job, a warning needs action, and a note matters to whoever quotes the result."""
+SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note")
 
 SEE_CHECK = " `fedward data check` prints the line to copy."
 """Takes the place of a line for dataset.json wherever that line, which may name files or columns, is not shown."""
 
 
-class NoticeCode(StrEnum):
+class Code(StrEnum):
     """What is suspicious about a dataset that can still be trained on."""
 
     # Found in the values of one site.
@@ -119,3 +131,100 @@ class NoticeCode(StrEnum):
     """A model resizes an image of an unusual size, which is right only if it shows the view of the training images."""
     INTENSITIES_UNLIKE_TRAINING = "IntensitiesUnlikeTraining"
     SCAN_UNLIKE_TRAINING = "ScanUnlikeTraining"
+
+
+class Finding(Record):
+    """An error, a warning or a note. It names no case and no file, because logs and reports are passed on."""
+
+    code: str
+    severity: Severity = "warning"
+    sites: tuple[str, ...] = ()
+    """The sites that the finding concerns; empty if it concerns the whole run."""
+    message: str
+    remedy: str = ""
+    count: int = Field(default=0, ge=0, lt=2**64, exclude_if=lambda value: not value)
+    """How many cases, or else how many files or fields, it concerns; 0 if that is unknown or withheld."""
+    alternatives: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
+    """The statements that `message` joins, if each of the cases has only some of them."""
+    shown_in: str = Field(default="", exclude_if=lambda value: not value)
+    """The table, or the code of another finding, that pages and terminal show instead of this finding."""
+
+    @property
+    def needs_action(self) -> bool:
+        return self.severity != "note"
+
+    @property
+    def where(self) -> str:
+        """The finding's sites as text. A long list is cut short, with the number of the remaining sites."""
+        return listed(self.sites, 6)
+
+    def changed(self, **fields: object) -> Finding:
+        """Return a copy with other values of these fields."""
+        return self.model_copy(update=fields)
+
+    def __str__(self) -> str:
+        text = f"{self.message} {self.remedy}".rstrip()
+        return f"{self.where}: {text}" if self.sites else text
+
+
+@dataclass(frozen=True, slots=True)
+class SiteFinding:
+    """A finding about a dataset, with the names and details that must stay at its site. Only `finding` may leave.
+
+    Attributes:
+        cases: the names of the cases that it concerns.
+        hint: the line of dataset.json, or the files, that the remedy refers to.
+        is_about_unread_file: a file that may declare patients or a split cannot be read, which concerns programs too.
+        misread_targets: the targets that cannot be predicted until the dataset follows the remedy.
+    """
+
+    finding: Finding
+    cases: tuple[str, ...] = ()
+    hint: str = ""
+    is_about_unread_file: bool = field(default=False, compare=False)
+    misread_targets: tuple[str, ...] = field(default=(), compare=False)
+
+    @classmethod
+    def of(
+        cls,
+        code: str,
+        count: int,
+        message: str,
+        remedy: str,
+        cases: tuple[str, ...] = (),
+        hint: str = "",
+        *,
+        is_about_unread_file: bool = False,
+    ) -> SiteFinding:
+        """Return a warning. Its `remedy` may end with a colon, which introduces the `hint`."""
+        if remedy.endswith(":"):
+            remedy += SEE_CHECK
+        return cls(Finding(code=code, count=count, message=message, remedy=remedy), cases, hint, is_about_unread_file)
+
+    @property
+    def code(self) -> str:
+        return self.finding.code
+
+    @property
+    def count(self) -> int:
+        return self.finding.count
+
+    @property
+    def message(self) -> str:
+        return self.finding.message
+
+    @property
+    def remedy(self) -> str:
+        """The remedy for places in which `hint` follows it."""
+        return self.finding.remedy.removesuffix(SEE_CHECK) if self.hint else self.finding.remedy
+
+    def changed(self, **fields: object) -> SiteFinding:
+        """Return a copy whose `finding` has other values of these fields."""
+        return replace(self, finding=self.finding.changed(**fields))
+
+
+def finding_about(
+    cases: Sequence[str], code: Code, message: str, remedy: str, hint: str = ""
+) -> tuple[SiteFinding, ...]:
+    """Return one warning about these cases, or none if there are none."""
+    return (SiteFinding.of(code, len(cases), message, remedy, tuple(cases), hint),) if cases else ()
