@@ -217,6 +217,8 @@ class Terms:
         """Return whether a model may be worse at a site than the other model, without the scores showing it."""
         if candidate.lacks(site) and not other.lacks(site):
             return not self._is_unharmed(site, candidate, other)
+        if self.plan.keeps_last_model:
+            return False  # no score would have counted against the model
         if site in candidate.scored or site not in other.scored:
             return False
         if site in candidate.reports:

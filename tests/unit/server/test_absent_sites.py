@@ -96,6 +96,11 @@ def test_the_final_model_is_chosen_on_equal_terms(away, score, every, final):
     assert run(away, score, every=every).state.best.round == final
 
 
+@pytest.mark.parametrize(("away", "final"), [(after(9), 9), ([13], 12), (after(2), 12)])
+def test_a_plan_that_keeps_the_last_model_needs_no_score_of_a_site_that_has_trained_it(away, final):
+    assert run({"hard": away}, peaking_at(2), keeps_last_model=True).state.best.round == final
+
+
 @pytest.mark.parametrize("every", [1, 10, 40])
 @pytest.mark.parametrize(
     "away",
