@@ -20,7 +20,7 @@ CAUSES = {
     "partial": r"The cause may be partial sharing|learn little, because filtering with percentile",
     "fedadam": r"FedAdam moved it by|The cause may be .*steps of FedAdam",
     "clipping": r"NormClippedMean moved it by|The cause may be .*steps of NormClippedMean",
-    "departure": r"scored better at .*, but lacks this site",
+    "departure": r"(scored better at .*|was trained longer), but lacks this site",
 }
 """The user's settings that may cost a model its quality, each with the pattern of a warning that names it as the cause.
 

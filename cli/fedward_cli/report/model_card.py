@@ -25,6 +25,7 @@ from fedward_cli.report.site_classes import site_classes
 from fedward_cli.report.study import study_section, with_local_training_sizes
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.wording import healthy_share
 from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.classifier import has_exact_head
@@ -108,7 +109,7 @@ def _method_notes(out: Path, result: Result) -> Iterator[str]:
         return
     yield from _aggregation_notes(plan)
     if healthy := result.sites_with(Trait.NO_FINDINGS):
-        yield f"The sites without findings ({', '.join(healthy)}) together had at most an eighth of the weight."
+        yield f"The sites without findings ({', '.join(healthy)}) together {healthy_share(result)}."
     if plan.model.network and plan.model.network.pretrained:
         yield f"The encoder was pretrained: {PRETRAINED[plan.model.network.pretrained].credit()}."
     if not (plan.training.largest_component and folder.model.exists()):

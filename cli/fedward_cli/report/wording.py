@@ -235,6 +235,13 @@ def meaning(split: Split, result: Result) -> str:
     return "held-out cases that were scored during training"
 
 
+def healthy_share(result: Result) -> str:
+    """Return a phrase that says which weight the sites without findings had."""
+    if result.network and result.network.is_secure:
+        return "were limited to an eighth of the weight, as estimated before each masked round"
+    return "had at most an eighth of the weight"
+
+
 def overlap_of(split: Split, result: Result) -> OverlapState | None:
     """Return "found" if the model has seen test patients of a split, and "unknown" if that could not be ruled out."""
     if split == "validation":

@@ -23,8 +23,12 @@ def absence_findings(result: Result) -> Iterator[Finding]:
 
 
 def passed_over_findings(result: Result, records: Sequence[RoundRecord]) -> Iterator[Finding]:
-    """Yield a warning if a later model has scored better than the final one, and has lost by lacking a site."""
+    """Yield a warning if a later model would be final, had it not lacked a site."""
     if result.model is None:
+        return
+    if result.network and result.network.keeps_last_model:
+        if lacking := sites_lacking_in(result.rounds_done, result, records):
+            yield _passed_over(result.rounds_done, "was trained longer", lacking, result.model.round)
         return
     scores = _scores_by_round(records, result.metric)
     final = scores.get(result.model.round, {})
@@ -34,15 +38,18 @@ def passed_over_findings(result: Result, records: Sequence[RoundRecord]) -> Iter
         lacking = sites_lacking_in(number, result, records)
         gaining = _gaining_sites(scores[number], final, result)
         if lacking and gaining and scores[number].keys().isdisjoint(lacking):
-            whom = "this site" if len(lacking) == 1 else "these sites"
-            yield Finding(
-                code="LaterModelPassedOver",
-                sites=lacking,
-                message=f"The model of round {number} scored better at {listed(gaining)}, but lacks {whom}. The "
-                f"final model is that of round {result.model.round}.",
-                remedy=f"Add rounds with {whom} present, or train again without {whom}.",
-            )
+            yield _passed_over(number, f"scored better at {listed(gaining)}", lacking, result.model.round)
             return
+
+
+def _passed_over(number: int, merit: str, lacking: tuple[str, ...], final: int) -> Finding:
+    whom = "this site" if len(lacking) == 1 else "these sites"
+    return Finding(
+        code="LaterModelPassedOver",
+        sites=lacking,
+        message=f"The model of round {number} {merit}, but lacks {whom}. The final model is that of round {final}.",
+        remedy=f"Add rounds with {whom} present, or train again without {whom}.",
+    )
 
 
 def sites_lacking_in(number: int, result: Result, records: Iterable[RoundRecord]) -> tuple[str, ...]:

@@ -19,6 +19,8 @@ def choice_findings(result: Result, records: Sequence[RoundRecord]) -> Iterator[
     """Yield a warning if an AUC that rests on a few patients has preferred an earlier model to a later one."""
     if result.metric != AUC or result.model is None or result.model.round == 0:
         return
+    if result.network and result.network.keeps_last_model:
+        return  # an absence has made an earlier model final, and no score
     later = {
         record.evaluated_round for record in records if record.metrics and record.evaluated_round > result.model.round
     }

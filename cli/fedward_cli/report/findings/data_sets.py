@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from fedward_cli.records import DataWarning, Result
 from fedward_cli.records.findings import CASES_SET_ASIDE
 from fedward_cli.records.preparation import common_statement, severity_of, sites_of
-from fedward_cli.report.wording import plural, sentence
+from fedward_cli.report.wording import healthy_share, plural, sentence
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.datasets.unsuitable_scans import ASSUMPTIONS, CAUSES
 from fedward_protocol.findings import Code, Finding
@@ -50,7 +50,7 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
             code=Trait.NO_FINDINGS,
             severity="note",
             sites=sites,
-            message="No mask has a finding. Such sites together had at most an eighth of the weight.",
+            message=f"No mask has a finding. Such sites together {healthy_share(result)}.",
             remedy="State this weighting when you report the result, and check the false positives in healthy scans.",
         )
     if sites := result.sites_with(Trait.PATIENTS_UNDECLARED):
