@@ -12,7 +12,7 @@
 4. `label_table` finds the column that names the scans: "scanColumn" of dataset.json, else a column of files, else one
    that is named for cases, else one whose cells fit the scans, else the patient. `row_index` looks up its cells.
 5. `row_selection` narrows a row that names a patient or a study to the scans that it describes, for example by their
-   side. "selectingColumns" in dataset.json takes precedence over a column's heading, and that over its cells.
+   side. A column selects if its heading says so, or "selectingColumns" in dataset.json.
 6. `label_table` gives each scan the classes, the patient and the split of its rows, and refuses rows that disagree.
    The package `splits` ranks these patients and splits among those of other sources.
 7. `other_tables` looks for patients in the remaining tables. `passed_over` and `unused_columns` report the tables and

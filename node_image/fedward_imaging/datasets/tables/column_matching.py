@@ -8,17 +8,17 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, lru_cache, partial
 from itertools import chain
 
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.tables import scan_facts
+from fedward_imaging.datasets.tables import columns, scan_facts
 from fedward_imaging.datasets.tables.scan_facts import BOTH, LEFT, NOTHING, RIGHT, ScanFacts, tokens_of
 from fedward_imaging.datasets.tables.table import Row
 from fedward_imaging.datasets.words import Words
-from fedward_protocol.datasets.classes import written_class
+from fedward_protocol.datasets.classes import class_name, written_class
 
 Values = frozenset[str]
 
@@ -66,6 +66,7 @@ _HEADINGS = {
 }
 
 
+@lru_cache(maxsize=4096)
 def aspect_of(heading: str) -> Aspect:
     """Return the aspect that a column is plainly named after, or `Aspect.NAME` for any other heading."""
     plain = "".join(tokens_of(heading))
@@ -78,13 +79,23 @@ class Group:
     Args:
         key: the cell that names the patient or study.
         facts: the facts of each scan, by its position.
+        targets: the positions of the columns of classes.
     """
 
-    def __init__(self, key: str, facts: Mapping[int, ScanFacts]) -> None:
+    def __init__(self, key: str, facts: Mapping[int, ScanFacts], targets: Collection[int]) -> None:
         self.facts = facts
+        self.targets = targets
         self.scans = frozenset(facts)
         self.rows: list[Row] = []
         self._keys = [tokens for part in re.split(r"[/\\]", key) if (tokens := tokens_of(part))]
+
+    @cached_property
+    def rows_with_class(self) -> list[Row]:
+        return [row for row in self.rows if any(columns.class_in(row.cells[column]) for column in self.targets)]
+
+    @cached_property
+    def has_several_classes(self) -> bool:
+        return len({tuple(class_name(row.cells[column]) for column in self.targets) for row in self.rows}) > 1
 
     @cached_property
     def names(self) -> dict[int, list[Words]]:
@@ -146,6 +157,7 @@ class Match:
         hits: the number of groups in which a row fits a scan.
         narrowed: the number of groups in which a row fits some scans, but not all.
         shown: the values that the scans show.
+        is_unlabelled: the cells fit a number that the paths do not name, like the 2 in P01/2.png.
     """
 
     column: int
@@ -157,19 +169,25 @@ class Match:
     hits: int = 0
     narrowed: int = 0
     shown: set[str] = field(default_factory=set)
+    is_unlabelled: bool = False
+
+    @property
+    def fits_half(self) -> bool:
+        return 2 * self.hits >= self.judged
 
     @property
     def fitting_rows(self) -> int:
         return sum(map(bool, self.picked.values()))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Column:
     """A column of a table, in the rows that name a patient or a study.
 
     Attributes:
         cells: the cell of each row by its line, without the blank ones and the `unrestricted` ones.
         unrestricted: the lines of the rows whose cell says "all".
+        is_declared: whether dataset.json says that the column selects; None if it does not mention the column.
     """
 
     position: int
@@ -177,6 +195,41 @@ class Column:
     cells: Mapping[int, str]
     groups: Sequence[Group]
     unrestricted: Collection[int] = ()
+    is_declared: bool | None = None
+
+    @property
+    def aspect(self) -> Aspect:
+        return aspect_of(self.heading)
+
+    @property
+    def is_meant(self) -> bool:
+        """Whether the heading or dataset.json says that the column is about the scans."""
+        return self.aspect is not Aspect.NAME or bool(self.is_declared)
+
+    @cached_property
+    def tells_rows_apart(self) -> bool:
+        """Whether the rows of any patient differ in this column."""
+        return any(len(self.cells_of(group)) > 1 for group in self.groups)
+
+    def cells_of(self, group: Group) -> set[str]:
+        return {class_name(self.cells[row.line]) for row in group.rows if row.line in self.cells}
+
+    def is_unsettled(self, aspect: Aspect, group: Group) -> bool:
+        """Return whether a scan could get a wrong class if the column is ignored in a group's rows."""
+        cells = self.cells_of(group)
+        if not (cells and group.rows_with_class):
+            return False
+        if len(cells) > 1:
+            return group.has_several_classes
+        (cell,) = cells
+        if aspect is Aspect.SIDE and scan_facts.sides_in_cell(cell) == BOTH:
+            return False
+        if group.is_named_after(cell):
+            return False
+        if aspect in (Aspect.DATE, Aspect.VISIT):
+            # The scans of one study share their day. A scan without a header may be a study of its own.
+            return len({facts.study or scan for scan, facts in group.facts.items()}) > 1
+        return len(group.scans) > 1
 
     def by_side(self) -> Match:
         """Compare the sides in the cells with those of the scans. A bilateral row fits every scan."""
@@ -266,7 +319,7 @@ class Column:
 
         most = max(len(numbers) for group in self.groups for numbers in group.numbers.values())
         for place in range(min(most, _MAX_NUMBERS_IN_PATH)):
-            yield self._compare(aspect, _numbers_meant, partial(of_scan, place))
+            yield replace(self._compare(aspect, _numbers_meant, partial(of_scan, place)), is_unlabelled=True)
 
     def _compare(
         self, aspect: Aspect, of_cell: Callable[[Group, str], Values], of_scan: Callable[[Group, int], Values]

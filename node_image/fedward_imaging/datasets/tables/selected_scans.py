@@ -68,6 +68,23 @@ class UnclearSelectionError(ExplainedError):
         super().__init__(Reason.DATASET_FORMAT_UNKNOWN, cause, explanation, remedy, f"{remedy}; {ignoring}")
 
 
+class UndeclaredSelectionError(UnclearSelectionError):
+    """A column's cells fit only some scans of their patients, but neither its heading nor dataset.json says why."""
+
+    def __init__(self, table: Table, position: int, aspect: Aspect) -> None:
+        heading = table.columns[position]
+        if aspect_of(heading) is Aspect.NAME:
+            remedy = f'if it selects among them, name it "{Aspect.IMAGE if aspect is Aspect.NAME else aspect}"'
+        else:
+            remedy = 'if it selects among them, give each row\'s file in a column "image"'
+        super().__init__(table, [position], "fits only some scans of a patient, which may be chance", remedy)
+        if heading:
+            self.site_remedy = (
+                f"if a row describes only those scans, add {declaration([heading], selects=True)} to dataset.json; if "
+                f"it describes all, add {declaration([heading], selects=False)}"
+            )
+
+
 def differing_columns(
     table: Table, rows: Sequence[Row], keys: Collection[int | None], targets: Collection[int]
 ) -> list[str]:

@@ -50,8 +50,6 @@ SELECTING = {
     "Latin cells": (EYES, "laterality", ["O.S.,a", "od,b"], "ab"),
     "German": (("{}-L", "{}-R"), "Seite", ["rechts,a"], "-a"),
     "German files": (("{}_links", "{}_rechts"), "Auge", ["li.,a"], "a-"),
-    "any heading": (EYES, "Lokalisation", ["right,a"], "-a"),
-    "a heading that ends in side": (EYES, "tumour_side", ["L,a"], "a-"),
     "inner folder": (("{}/left/x", "{}/right/x"), "side", ["L,a"], "a-"),
     "outer folder": (("OS/{}", "OD/{}"), "side", ["left,a", "right,b"], "ab"),
     "Spanish": (("{}_OI", "{}_OD"), "ojo", ["OD,a"], "-a"),
@@ -82,10 +80,6 @@ SELECTING = {
     "slices": (("{}_s009", "{}_s010", "{}_s011"), "slice", ["9-10,a", "11,b"], "aab"),
     "a dash": (("{}_s9", "{}_s10", "{}_s11"), "slice", ["9\N{EN DASH}10,a", "11,b"], "aab"),
     "a range in words": (("{}_v1", "{}_v2", "{}_v3", "{}_v4"), "visit", ["1 to 3,a"], "aaa-"),
-    "months that count no files": (("{}_0", "{}_12"), "month", ["12,a"], "-a"),
-    "a row for each biopsy": (DATED, "biopsy_date", ["2020-02-01,a", "2021-03-04,b"], "ab"),
-    "any word": (("{}_arterial", "{}_venous"), "contrast", ["venous,a"], "-a"),
-    "any label": (("{}_lesion1", "{}_lesion2"), "lesion_no", ["1,a", "2,b"], "ab"),
 }
 
 
@@ -135,15 +129,7 @@ def test_other_rows_label_all_scans_of_their_patient(tmp_path, name):
         (EYES, "study_eye", "1"),
         (EYES, "is_right_eye", "0"),
         (("{}_slice1", "{}_slice2"), "first_slice", "2"),
-        (tuple(f"{{}}_{frame}" for frame in range(18, 24)), "week", "20"),
-        (EYES, "location", "left upper quadrant"),
-        (EYES, "Lokalisation", "L"),
         (NUMBERED, "Lokalisation", "OD"),
-        (("{}_pre", "{}_post"), "menopause", "pre"),
-        (DATED, "surgery_date", "2020-02-01"),
-        (DATED, "diagnosis_year", "2020"),
-        (NUMBERED, "visit", "1"),
-        (("{}_1", "{}_2", "{}_3", "{}_4"), "month", "3"),
     ],
 )
 def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, cell):
@@ -155,18 +141,39 @@ def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_pat
 
 
 @pytest.mark.parametrize(
-    ("files", "header", "cells"),
+    ("files", "header", "cell", "selected"),
     [
-        (("{}_T1_a", "{}_T2_a"), "stage", ("T1", "T2", "T3")),
-        (("{}_contrast", "{}_no_contrast"), "smoker", ("no", "no", "yes")),
-        (DATED, "date_of_mammography", ("2020-02-01", "2021-03-04", "2021-03-05")),
+        (EYES, "tumour_side", "L", "a-"),
+        (EYES, "location", "left upper quadrant", "a-"),
+        (VIEWS, "position", "MLO", "-a-a"),
+        (DATED, "surgery_date", "2020-02-01", "a-"),
+        (("{}_arterial", "{}_venous"), "contrast", "venous", "-a"),
+        (("{}_pre", "{}_post"), "menopause", "pre", "a-"),
+        (("{}_lesion1", "{}_lesion2"), "lesion_no", "2", "-a"),
+        (NUMBERED, "visit", "1", "a-"),
+        (("{}/1", "{}/2", "{}/3"), "series_number", "2", "-a-"),
+        (("{}/slice_1", "{}/slice_2"), "slice_num", "2", "-a"),
     ],
 )
-def test_a_column_that_may_fit_by_chance_gets_a_warning_instead_of_selecting(tmp_path, files, header, cells):
-    study(tmp_path, files, header)
-    table(tmp_path, "\n".join([f"patient,{header},dx", *map("{},{},a".format, PATIENTS, cells)]))
-    assert read(tmp_path, files) == "aa"
-    assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{header}": false}}')]
+def test_a_column_that_may_fit_by_chance_stops_until_it_is_declared(tmp_path, files, header, cell, selected):
+    refused = refusal(study(tmp_path, files, header, f"{cell},a"))
+    assert header not in refused.detail
+    for selects, expected in [(True, selected), (False, "a" * len(files))]:
+        assert json.dumps({header: selects}) in explain(refused)
+        declare(tmp_path, selectingColumns={header: selects})
+        assert read(tmp_path, files) == expected
+
+
+def test_a_column_that_only_repeats_the_selection_needs_no_declaration(tmp_path):
+    files = ("{}_v1_arterial", "{}_v2_venous")
+    study(tmp_path, files, "visit,contrast", "1,arterial,a", "2,venous,b")
+    assert read(tmp_path, files) == "ab"
+
+
+def test_a_declared_target_whose_name_fits_no_path_stops(tmp_path):
+    study(tmp_path, ("{}_v1", "{}_v2"), "age", "50,a")
+    declare(tmp_path, selectingColumns={"dx": True})
+    assert "is declared to select" in refusal(tmp_path).detail
 
 
 @pytest.mark.parametrize(
@@ -235,7 +242,7 @@ def test_a_patients_name_is_neither_a_side_nor_an_images_number(tmp_path, patien
 
 
 def test_the_warnings_line_makes_a_row_label_all_scans_again(tmp_path):
-    study(tmp_path, EYES, "operated", "left,a")
+    study(tmp_path, EYES, "eye", "left,a")
     [(_, line)] = warnings(tmp_path)
     declare(tmp_path, **json.loads(f"{{{line}}}"))
     assert (read(tmp_path, EYES), warnings(tmp_path)) == ("aa", [])
@@ -335,8 +342,6 @@ def test_running_numbers_are_visits_once_that_is_declared(tmp_path, header, row,
         (("{}_6m", "{}_12m"), "dx_12m,age", "-a"),
         (("{}_v1", "{}_v2"), "V1 dx,age", "a-"),
         (("{}_lesion1", "{}_lesion2"), "lesion1_dx,age", "a-"),
-        (("{}_v1", "{}_v2"), "dx_second,dx_first", "-a"),
-        (("{}_v1", "{}_v2"), "dx_2nd,dx_1st", "-a"),
         (("{}_v1", "{}_v2"), "second_opinion_1,second_opinion_2", "a-"),
         (("{}/2020-03-01/x", "{}/2022-05-01/x"), "dx_2020,age", "a-"),
         (("{}_2020", "{}_2022"), "dx_2020,age", "a-"),
@@ -374,12 +379,6 @@ def test_a_heading_with_a_side_and_a_year_selects_by_both(tmp_path, twin):
     assert "CellsUnclear" in [code for code, _ in warnings(tmp_path, "dx_left_2020")]
     declare(tmp_path, selectingColumns={"dx_left_2020": True})
     assert read(tmp_path, files, target="dx_left_2020") == "a---"
-
-
-@pytest.mark.parametrize("header", ["first_reader_dx,second_reader_dx", "dx_1st_reader,dx_2nd_reader"])
-def test_an_ordinal_that_counts_readers_needs_no_warning(tmp_path, header):
-    study(tmp_path, ("{}_v1", "{}_v2"), header, "a,b,c")
-    assert warnings(tmp_path, header.split(",")[0]) == []
 
 
 def test_a_rounded_name_of_a_study_is_refused_under_any_heading(tmp_path):
@@ -430,7 +429,7 @@ def test_codes_for_sides_stop_until_they_are_declared(tmp_path):
     [
         (("{}_20200102", "{}_20200201"), "date", "01/02/2020,a"),
         (("{}_1_2", "{}_2_1"), "image", "1,a"),
-        (EYES, "tumour_side,biopsy_side", "left,right,a"),
+        (EYES, "side,eye", "left,right,a"),
     ],
 )
 def test_two_ways_to_select_stop(tmp_path, files, header, row):
@@ -479,28 +478,8 @@ def labelled_files(root):
 
 
 @pytest.mark.parametrize(
-    ("file", "heading", "sizes", "cells"),
-    [
-        ("{}/{}.png", "series_number", (4, 4, 4), (2, 3, 4)),
-        ("{}_slice_of_{}.png", "SeriesNumber", (3, 4, 5), (2, 2, 2)),
-        ("{}/{}.png", "slice_num", (4, 4, 4), (4, 4, 4)),
-        ("{}/{}.png", "image_num", (3, 4, 5), (3, 4, 5)),
-        ("{}/{}.png", "frame_number", (3, 4, 5), (3, 3, 3)),
-        ("{}/slice_{}.png", "slice_num", (3, 4, 5), ("3.0", "4.0", "5.0")),
-        ("{}/cell{}.png", "cell_num", (3, 4, 5), (3, 4, 5)),
-    ],
-)
-def test_a_series_number_or_a_count_selects_no_file_unless_it_is_declared(tmp_path, file, heading, sizes, cells):
-    assert len(slices(tmp_path, file, heading, sizes, cells)) == sum(sizes)
-    assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{heading}": false}}')]
-    declare(tmp_path, selectingColumns={heading: True})
-    assert labelled_files(tmp_path) == list(map(file.format, PATIENTS, (int(float(cell)) for cell in cells)))
-
-
-@pytest.mark.parametrize(
     ("file", "heading", "cells"),
     [
-        ("{}/{}/1.png", "series_number", (2, 3, 4)),
         ("{}/series{}.png", "series_number", (2, 2, 2)),
         ("{}/{}.png", "slice_num", (2, 3, 4)),
         ("{}/slice_{}.png", "slice_num", (2, 2, 2)),
