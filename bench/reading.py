@@ -5,7 +5,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.classified_cases import Example, examples_of_job
-from fedward_imaging.datasets.job_cases import Split, cases_of_job
+from fedward_imaging.datasets.job_cases import JobCases, cases_of_job
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
@@ -32,7 +32,7 @@ def load_examples(
     threads: int = 1,
     *,
     is_external: bool = False,
-) -> Split[Example[T]]:
+) -> JobCases[Example[T]]:
     """Find, check and divide the cases that have a class of at least one target.
 
     Args:
@@ -63,7 +63,7 @@ def load_checked_examples(
     *,
     is_external: bool,
     is_private: bool = False,
-) -> Split[Example[T]]:
+) -> JobCases[Example[T]]:
     """Return a classification job's training, validation and test cases, read by the caller's own function.
 
     `check_wanted` receives the cases that were found in the folder, and reads and checks them. With `is_private`, cases

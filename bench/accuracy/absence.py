@@ -41,7 +41,7 @@ from fedward_imaging.classification.exact_fit import ExactFit, first_tensors, pe
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.logistic import log_losses
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets.job_cases import Split
+from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.segmentation.cases import load_cases
 from fedward_imaging.survey import survey
 from fedward_imaging.training.allocation import reuse_freed_memory
@@ -58,7 +58,7 @@ from fedward_server.transitions import apply, begin
 
 History = tuple[tuple[str, ...], ...]
 """The sites of each round so far. It determines a model, so jobs share the rounds before they differ."""
-Sites = Mapping[str, Split[Any]]
+Sites = Mapping[str, JobCases[Any]]
 
 MANY = 10
 _SIDE = 48
@@ -147,7 +147,9 @@ def dealt(sites: Sites, count: int) -> Sites:
         return cases[number * len(cases) // count : (number + 1) * len(cases) // count]
 
     return {
-        f"site-{number}": Split(share("training", number), share("validation", number), 0, test=share("test", number))
+        f"site-{number}": JobCases(
+            share("training", number), share("validation", number), 0, test=share("test", number)
+        )
         for number in range(count)
     }
 
@@ -276,7 +278,7 @@ class Head(Study):
         sites = {}
         for each in hospitals:
             split = load_examples(each, plan.data, plan.data.wanted_classes, seed, keep)
-            sites[each.name] = Split(split.training, split.validation, 0, test=split.test)
+            sites[each.name] = JobCases(split.training, split.validation, 0, test=split.test)
         known.write_bytes(pickle.dumps(features))
         stored.write_bytes(pickle.dumps((plan, sites)))
         return plan, sites

@@ -39,13 +39,13 @@ from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.classification.private_fit import PrivateFit
-from fedward_imaging.datasets.cases import SPLITS
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.training.pretrained import find_weights
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol.classifier import head_inputs, logit_counts
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.splits import USED_SPLITS
 
 TARGET = "diagnosis"
 SIMULATED_SITES = 13
@@ -160,7 +160,7 @@ class Study:
 
     def pooled_site(self, plan: Plan) -> dict[str, Path]:
         """Return one site that trains and validates on the same patients as the hospitals do with this plan."""
-        write_pool(self.folder / "pool", self.sites, Selection.for_job(plan), SPLITS)
+        write_pool(self.folder / "pool", self.sites, Selection.for_job(plan), USED_SPLITS)
         return {"pooled": self.folder / "pool"}
 
     def pooled_fit(self, plan: Plan, *, with_validation: bool) -> float:

@@ -25,7 +25,6 @@ from bench import Row
 from bench.accuracy.data_sets import hold_out_test_patients
 from bench.commands import FEDWARD
 from bench.scoring import score_case
-from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.cases import load_cases
 from fedward_imaging.segmentation.dinov2_probe import DINOv2Probe, Features
@@ -36,6 +35,7 @@ from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.cache import Cache
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol.plan import FedAvgM, Plan
+from fedward_protocol.splits import Split
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 PRIVATE = {"training.differentialPrivacy.targetEpsilon": 8}
@@ -119,7 +119,7 @@ class Study:
     def _test(self, plan: Plan) -> list[float]:
         scores: dict[tuple[int, str], list[float]] = {}
         for number, cases in enumerate(self._tests):
-            for item, (_, patient) in zip(cases.test, cases.names[TEST], strict=True):
+            for item, (_, patient) in zip(cases.test, cases.names[Split.TEST], strict=True):
                 scores.setdefault((number, patient), []).append(score_case(self._network, item(), plan)["dice"])
         return [float(np.mean(of_patient)) for of_patient in scores.values()]
 

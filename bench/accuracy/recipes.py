@@ -31,7 +31,6 @@ from bench.accuracy.data_sets import hospitals_in
 from bench.accuracy.simulation import federate
 from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
-from fedward_imaging.datasets.cases import VALIDATION
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.segmentation.specification import has_slice_network
 from fedward_imaging.survey import survey
@@ -41,6 +40,7 @@ from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import configured, resolve
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import MOBILENET_V3
+from fedward_protocol.splits import Split
 
 Settings = Mapping[str, object]
 
@@ -203,7 +203,7 @@ class Study:
         scored = [
             ((number, patient), item)
             for number, split in enumerate(splits)
-            for item, (_, patient) in zip(split.validation, split.names[VALIDATION], strict=True)
+            for item, (_, patient) in zip(split.validation, split.names[Split.VALIDATION], strict=True)
         ]
         if deal == _EXTERNAL:
             splits.sort(key=lambda split: len(split.training))

@@ -16,12 +16,11 @@ import importlib
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from fedward.cases import Case, Scan
+from fedward.cases import Case, Scan, Split
 from fedward.client import Federation, connect
 from fedward.job_file import Job, job
 from fedward.length import job_length
 from fedward.scores import Scores, classification, per_case
-from fedward.splits import Split
 from fedward.task import Task
 
 if TYPE_CHECKING:

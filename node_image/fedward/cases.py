@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Generic, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_protocol import splits
 from fedward_protocol.reasons import Reason, RefusedError
+
+T = TypeVar("T")
 
 UNKNOWN = -1
 """The value of a voxel in a mask where nobody has drawn the label."""
@@ -74,3 +78,21 @@ class Case:
     def read(self) -> Scan:
         """Read the scan and its mask from their files. Nothing is cached. In a job with targets, the mask is empty."""
         return self._read()
+
+
+@dataclass(frozen=True, slots=True)
+class Split(Generic[T]):
+    """A site's cases in their given order. No patient is in two of the lists."""
+
+    training: list[T]
+    validation: list[T]
+    test: list[T]
+
+
+def by_split(cases: Sequence[T], of_cases: Sequence[splits.Split]) -> Split[T]:
+    """Sort cases into the lists of their splits, and omit the unused ones."""
+
+    def cases_in(wanted: splits.Split) -> list[T]:
+        return [case for case, split in zip(cases, of_cases, strict=True) if split == wanted]
+
+    return Split(*map(cases_in, splits.USED_SPLITS))

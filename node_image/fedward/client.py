@@ -17,13 +17,13 @@ from contextlib import suppress
 from typing import Any
 
 from fedward import standalone_settings, working_folder
-from fedward.cases import Case
+from fedward.cases import Case, Split, T, by_split
 from fedward.checkpoint_names import check_order
 from fedward.exchange import tensor_settings
 from fedward.initial import find_unexchanged, load_initial
 from fedward.job_file import Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, copy_buffers, tied_parameters
-from fedward.splits import Split, T, by_part, has_test, identifiers, is_external, place
+from fedward.splits import has_test, identifiers, is_external, place
 from fedward.standalone import Standalone
 from fedward.task import Task
 from fedward.tensor_roles import write_roles
@@ -248,8 +248,8 @@ class Federation:
         for program_name, hospital_name in pairs:
             if patients_by_name[program_name] == 1:
                 self._cohort_names[program_name] = hospital_name
-        self._count(by_part(names, placed.parts))
-        return by_part(given, placed.parts)
+        self._count(by_split(names, placed.splits))
+        return by_split(given, placed.splits)
 
     def _count(self, patients: Split[str]) -> None:
         """Set the numbers of training, validation and test cases, given the patient of each case in each split."""

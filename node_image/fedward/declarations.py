@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.opt_out_matching import Matches
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +23,7 @@ class Declared:
 
     Attributes:
         has_patient: The hospital has named the case's patient. Otherwise `patient` is just the case's name.
-        part: The split, such as "training", to which the hospital has assigned the case; None if the job chooses.
+        split: The split to which the hospital has assigned the case.
         is_excluded: The case is set aside, or an opt-out excludes its patient.
         may_have_opted_out: The dataset has opt-outs, and declares only the patients of other cases.
         refusal: The error for a program that lists the case, if a file that Fedward does not read holds it out.
@@ -37,7 +37,7 @@ class Declared:
     name: str
     patient: str
     has_patient: bool
-    part: Part | None
+    split: Split
     is_excluded: bool
     files: tuple[Path, ...] = ()
     refusal: RefusedError | None = None
@@ -88,7 +88,9 @@ class Declarations:
 
     def restricts_cases(self) -> bool:
         """Return whether the hospital has excluded any case, or assigned one to a split."""
-        return any(case.is_excluded or case.may_have_opted_out or case.part or case.refusal for case in self.cases)
+        if any(case.split is not Split.UNDECIDED for case in self.cases):
+            return True
+        return any(case.is_excluded or case.may_have_opted_out or case.refusal for case in self.cases)
 
     def held_out_patients(self, *, is_external: bool) -> set[str]:
         """Return the patients with a case that the job must not use as any other. An external site has no split."""
@@ -105,8 +107,8 @@ def paths_in(case: object) -> Iterator[str]:
     if isinstance(case, str | os.PathLike):
         yield os.fspath(case)
     elif isinstance(case, list | tuple):
-        for part in case:
-            yield from paths_in(part)
+        for item in case:
+            yield from paths_in(item)
 
 
 def _enforced(case: Declared | None) -> Declared | None:
@@ -136,10 +138,10 @@ def _strictest(cases: Sequence[Declared]) -> Declared:
     The result is excluded if any case is. Its split is "unused" if the cases are in different splits.
     """
     first = min(cases, key=lambda case: case.name)
-    has_one_part = all(case.part == first.part for case in cases)
+    has_one_split = all(case.split == first.split for case in cases)
     is_excluded = any(case.is_excluded for case in cases)
     refusal = next(filter(None, (case.refusal for case in cases)), None)
     # In a layout that only the program knows, a mask counts as a further scan, for which nobody declares a patient.
     may_have_opted_out = all(case.may_have_opted_out for case in cases)
-    part = first.part if has_one_part else "unused"
-    return replace(first, refusal=refusal, part=part, is_excluded=is_excluded, may_have_opted_out=may_have_opted_out)
+    split = first.split if has_one_split else Split.UNUSED
+    return replace(first, refusal=refusal, split=split, is_excluded=is_excluded, may_have_opted_out=may_have_opted_out)

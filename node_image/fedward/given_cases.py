@@ -15,6 +15,7 @@ from fedward.declarations import Declarations, Declared, paths_in
 from fedward_protocol.datasets.enrolment import Candidate
 from fedward_protocol.datasets.file_digests import FileDigests
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+from fedward_protocol.splits import Split
 
 _MAX_NAMED_CASES = 100_000
 """If a program lists more cases than this, the job's cohort records only the patients, and not each case."""
@@ -164,7 +165,7 @@ def files_of(case: object, data: Path) -> list[Path]:
 
 def _candidate(files: Sequence[Path], patient: str, data: Path) -> Candidate:
     if not files:
-        return Candidate(patient, patient, "unused")
+        return Candidate(patient, patient, Split.UNUSED)
     relative = Path(os.path.relpath(files[0], data))
     name = relative.as_posix()
     # A stored cohort may have only size and time. `with_contents` adds what decides in all others.
@@ -172,7 +173,7 @@ def _candidate(files: Sequence[Path], patient: str, data: Path) -> Candidate:
     label = f"{name} {versions[1:]}" if versions[1:] else ""
     aliases = tuple(_names_in(relative))
     image = f"{name} {versions[:1]}"
-    return Candidate(name, patient, "unused", image=image, label=label, aliases=aliases, files=tuple(files))
+    return Candidate(name, patient, Split.UNUSED, image=image, label=label, aliases=aliases, files=tuple(files))
 
 
 def _names_in(path: Path) -> Iterator[str]:

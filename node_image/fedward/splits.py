@@ -10,13 +10,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import compress
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from fedward.declarations import Declarations
 from fedward.given_cases import GivenCase, groups_of, joined_groups, recognise, with_all_names, with_contents
 from fedward.job_file import Job
 from fedward.withdrawals import check_enforced, match_withdrawals
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.enrolment import Candidate, CohortFolder, Enrolment
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
@@ -25,26 +24,16 @@ from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, see
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
-
-T = TypeVar("T")
+from fedward_protocol.splits import Split
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Split(Generic[T]):
-    """A site's cases in their given order. No patient is in two of the lists."""
-
-    training: list[T]
-    validation: list[T]
-    test: list[T]
-
-
-@dataclass(frozen=True, slots=True)
 class Placement:
-    """For each case, its split ("training", "validation", "test" or "unused") and its patient's name in the cohort."""
+    """For each case, its split and its patient's name in the cohort."""
 
-    parts: list[Part]
+    splits: list[Split]
     patients: list[str]
 
 
@@ -73,16 +62,7 @@ def identifiers(values: Iterable[Any], what: str) -> list[str]:
     return [str(each) for each in plain]
 
 
-def by_part(cases: list[T], parts: list[Part]) -> Split[T]:
-    """Sort cases into training, validation and test lists; `parts` names each case's split, or "unused" to omit it."""
-
-    def cases_in(wanted: Part) -> list[T]:
-        return [case for case, part in zip(cases, parts, strict=True) if part == wanted]
-
-    return Split(cases_in("training"), cases_in("validation"), cases_in("test"))
-
-
-def place(cases: Sequence[object], patients: list[str] | None, job: Job, proposed: Sequence[Part] = ()) -> Placement:
+def place(cases: Sequence[object], patients: list[str] | None, job: Job, proposed: Sequence[Split] = ()) -> Placement:
     """Assign a split and a patient to each case that a training program has listed by itself.
 
     The hospital's own patients, splits and exclusions apply. So does the job's cohort, which is the set of patients
@@ -118,33 +98,35 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     if not members:
         _check_recognised(given, declarations, job)
     _warn_of_unknown(given, declarations)
-    parts = _new_parts(given, withdrawals.excluded, job, proposed)
-    allowed = _are_allowed(given, parts, has_cohort=members > 0, has_program_names=is_earlier)
-    candidates = _candidates(given, parts, allowed)
+    splits = _new_splits(given, withdrawals.excluded, job, proposed)
+    allowed = _are_allowed(given, splits, has_cohort=members > 0, has_program_names=is_earlier)
+    candidates = _candidates(given, splits, allowed)
     searchable = list(with_all_names(candidates.values(), given, declarations))
     if CohortFolder.of_dataset(job.data):
         searchable = with_contents(searchable, job.state / FILE_DIGESTS)
     placed = dict(zip(candidates, enrolment.place(searchable, withdrawals), strict=True))
-    if set(placed.values()) == {"unused"}:
+    if set(placed.values()) == {Split.UNUSED}:
         detail = (
             "federation.split() got no case of the job's cohort: their patients have opted out, or they were added or "
             "renamed after the job began; restore the data, or start a new job"
         )
         raise RefusedError(Reason.DATASET_EMPTY, detail)
-    parts = [placed[each.named] if is_allowed else "unused" for each, is_allowed in zip(given, allowed, strict=True)]
-    return Placement(parts, [each.named.patient for each in given])
+    splits = [
+        placed[each.named] if is_allowed else Split.UNUSED for each, is_allowed in zip(given, allowed, strict=True)
+    ]
+    return Placement(splits, [each.named.patient for each in given])
 
 
 def _are_allowed(
-    cases: Sequence[GivenCase], parts: Sequence[Part], *, has_cohort: bool, has_program_names: bool
+    cases: Sequence[GivenCase], splits: Sequence[Split], *, has_cohort: bool, has_program_names: bool
 ) -> list[bool]:
-    """Return for each case whether the cohort may use it. `parts` are the splits that a new job would give."""
-    wanted = {case.named for case, part in zip(cases, parts, strict=True) if part != "unused"}
+    """Return for each case whether the cohort may use it. `splits` are the splits that a new job would give."""
+    wanted = {case.named for case, split in zip(cases, splits, strict=True) if split != Split.UNUSED}
 
-    def is_allowed(case: GivenCase, part: Part) -> bool:
+    def is_allowed(case: GivenCase, split: Split) -> bool:
         if _is_excluded(case):
             return False
-        if part != "unused":
+        if split != Split.UNUSED:
             return True
         if has_program_names:
             # A stored cohort that has the program's names keeps its own split.
@@ -157,23 +139,23 @@ def _are_allowed(
         # A cohort that holds only patients cannot leave out one of their cases, but decides on a patient as a whole.
         return case.named not in wanted
 
-    return list(map(is_allowed, cases, parts))
+    return list(map(is_allowed, cases, splits))
 
 
 def _candidates(
-    cases: Sequence[GivenCase], parts: Sequence[Part], allowed: Sequence[bool]
+    cases: Sequence[GivenCase], splits: Sequence[Split], allowed: Sequence[bool]
 ) -> dict[Candidate, Candidate]:
     """Return the candidates for the cohort with their splits, by the `named` of their cases."""
     # Several cases may be one candidate: slices of one file, or all cases of a patient if they name no files.
     candidates = {case.named: replace(case.named, is_usable=False) for case in cases}
-    listed = {case.named.patient for case in cases if case.declared and case.declared.part == "test"}
-    for case, part, is_allowed in zip(cases, parts, allowed, strict=True):
+    listed = {case.named.patient for case in cases if case.declared and case.declared.split == Split.TEST}
+    for case, split, is_allowed in zip(cases, splits, allowed, strict=True):
         if not is_allowed:
             continue
         is_listed = case.named.patient in listed
-        is_held_out = case.declared is not None and case.declared.part not in (None, "training")
+        is_held_out = case.declared is not None and case.declared.split not in (Split.UNDECIDED, Split.TRAINING)
         candidates[case.named] = replace(
-            case.named, part=part, is_listed_for_test=is_listed, is_held_out=is_held_out, drawn_with=_lot_of(case)
+            case.named, split=split, is_listed_for_test=is_listed, is_held_out=is_held_out, drawn_with=_lot_of(case)
         )
     return candidates
 
@@ -192,7 +174,7 @@ def _place_pooled(cases: Sequence[object], patients: list[str], job: Job) -> Pla
         excluded |= {each.own.patient for each in found if each.named.patient in withdrawn}
         given = [now if now.own.files else before for before, now in zip(given, found, strict=True)]
     withdrawn = frozenset(each.named.patient for each in given if each.own.patient in excluded)
-    return Placement(_new_parts(given, withdrawn, job, ()), patients)
+    return Placement(_new_splits(given, withdrawn, job, ()), patients)
 
 
 def _check_recognised(cases: Sequence[GivenCase], declarations: Declarations, job: Job) -> None:
@@ -245,62 +227,67 @@ def _lot_of(case: GivenCase) -> str | None:
     return case.declared.drawn_with if case.declared else None
 
 
-def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, proposed: Sequence[Part]) -> list[Part]:
-    """Choose each case's split when a job first starts. Excluded cases and `withdrawn` patients become "unused".
+def _new_splits(
+    cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, proposed: Sequence[Split]
+) -> list[Split]:
+    """Choose each case's split when a job first starts. Excluded cases and `withdrawn` patients become UNUSED.
 
     `proposed` is the split that the program itself has given each case, if any.
     """
     are_usable = [not _is_excluded(each) and each.named.patient not in withdrawn for each in cases]
     if is_external(job):
-        return ["test" if is_usable else "unused" for is_usable in are_usable]
-    declared = [each.declared.part if each.declared else None for each in cases]
+        return [Split.TEST if is_usable else Split.UNUSED for is_usable in are_usable]
+    declared = [each.declared.split if each.declared else Split.UNDECIDED for each in cases]
 
-    def draw(groups: Sequence[str]) -> list[Part]:
+    def draw(groups: Sequence[str]) -> list[Split]:
         usable = set(compress(groups, are_usable))
         of_group = _parts_of_groups(_by_part(groups, declared), _by_part(groups, proposed), usable, job)
-        parts: list[Part] = []
+        splits: list[Split] = []
         for group, own, is_usable in zip(groups, declared, are_usable, strict=True):
-            if not is_usable or own == "unused":
-                parts.append("unused")
-            elif own == "test" and of_group[group] != "test":
+            if not is_usable or own == Split.UNUSED:
+                splits.append(Split.UNUSED)
+            elif own == Split.TEST and of_group[group] != Split.TEST:
                 # A listed test case never trains or validates, even if the job does not test it.
-                parts.append("unused")
+                splits.append(Split.UNUSED)
             else:
-                parts.append(of_group[group])
-        return parts
+                splits.append(of_group[group])
+        return splits
 
     data = Data.model_validate(job.plan["data"])
     patients = groups_of(cases)
     drawn_with = joined_groups(patients, list(map(_lot_of, cases)))
     if data.fold:
         are_divided = (
-            is_usable and own in (None, "training") for own, is_usable in zip(declared, are_usable, strict=True)
+            is_usable and own in (Split.UNDECIDED, Split.TRAINING)
+            for own, is_usable in zip(declared, are_usable, strict=True)
         )
         groups = choose_lots_of_folds(patients, drawn_with, set(compress(patients, are_divided)))
     else:
         classes = [each.declared.classes if each.declared else () for each in cases]
         groups = choose_lots(patients, drawn_with, draw, classes)
-    parts = draw(groups)
+    splits = draw(groups)
     if not data.fits_split:
-        return parts
+        return splits
     drawn = [
-        DrawnPatient(each.named.patient, group, part) for each, group, part in zip(cases, groups, parts, strict=True)
+        DrawnPatient(each.named.patient, group, split) for each, group, split in zip(cases, groups, splits, strict=True)
     ]
     seed = seed_of_split(job.plan["seed"], data.split_seed)
     moves = fit_split(drawn, {*declared, *proposed}, data, job.min_cases, seed)
-    return [part if part == "unused" else moves.get(group, part) for group, part in zip(groups, parts, strict=True)]
+    return [
+        split if split == Split.UNUSED else moves.get(group, split) for group, split in zip(groups, splits, strict=True)
+    ]
 
 
-def _by_part(groups: Sequence[str], parts: Sequence[Part | None]) -> dict[Part | None, set[str]]:
-    found: dict[Part | None, set[str]] = defaultdict(set)
-    for group, part in zip(groups, parts, strict=False):
-        found[part].add(group)
+def _by_part(groups: Sequence[str], splits: Sequence[Split]) -> dict[Split, set[str]]:
+    found: dict[Split, set[str]] = defaultdict(set)
+    for group, split in zip(groups, splits, strict=False):
+        found[split].add(group)
     return found
 
 
 def _parts_of_groups(
-    declared: dict[Part | None, set[str]], proposed: dict[Part | None, set[str]], usable: set[str], job: Job
-) -> dict[str, Part]:
+    declared: dict[Split, set[str]], proposed: dict[Split, set[str]], usable: set[str], job: Job
+) -> dict[str, Split]:
     """Assign each patient group to a split.
 
     `declared` and `proposed` list the groups in each split according to the hospital and to the program. Groups that
@@ -308,34 +295,34 @@ def _parts_of_groups(
     """
     data = job.plan["data"]
     seed = seed_of_split(job.plan["seed"], data.get("splitSeed"))
-    validation = declared["validation"]
-    test = declared["test"] - validation
-    free = (declared["training"] | declared[None]) - validation - test
+    validation = declared[Split.VALIDATION]
+    test = declared[Split.TEST] - validation
+    free = (declared[Split.TRAINING] | declared[Split.UNDECIDED]) - validation - test
     # A program that lists only the hospital's training cases still needs some to validate.
-    drawn = free - declared["training"] if validation else free
+    drawn = free - declared[Split.TRAINING] if validation else free
     fold = data.get("fold")
     if fold and not (job.data and is_pool(job.data)):  # a pool declares the fold that its sites have drawn
         folds = Folds(free, usable, fold["count"], seed)
         test = folds.test(fold["number"])
         validation = validation | folds.validation(fold["number"], drawn, data["validationFraction"])
     elif not validation and _can_keep(proposed, free & usable):
-        validation = proposed["validation"] & free
+        validation = proposed[Split.VALIDATION] & free
     else:
         validation = validation | validation_patients(drawn, usable, data["validationFraction"], seed)
     fraction = data.get("testFraction")
     if fraction and not test:
         test = reserve_for_test(free - validation, usable, round(fraction * len(free | validation)), seed)
-    parts: dict[str, Part] = defaultdict(lambda: "unused")
-    parts.update(dict.fromkeys(free, "training"))
-    parts.update(dict.fromkeys(validation, "validation"))
-    parts.update(dict.fromkeys(test if has_test(job) else (), "test"))
-    return parts
+    splits: dict[str, Split] = defaultdict(lambda: Split.UNUSED)
+    splits.update(dict.fromkeys(free, Split.TRAINING))
+    splits.update(dict.fromkeys(validation, Split.VALIDATION))
+    splits.update(dict.fromkeys(test if has_test(job) else (), Split.TEST))
+    return splits
 
 
-def _can_keep(proposed: dict[Part | None, set[str]], available: set[str]) -> bool:
+def _can_keep(proposed: dict[Split, set[str]], available: set[str]) -> bool:
     """Return whether the split that a program has `proposed` can be used for the `available` patient groups.
 
     No group may be in both training and validation. Training must keep a group, and so must validation if it had any.
     """
-    training, validation = proposed["training"] & available, proposed["validation"] & available
-    return bool(training) and training.isdisjoint(validation) and bool(validation) == bool(proposed["validation"])
+    training, validation = proposed[Split.TRAINING] & available, proposed[Split.VALIDATION] & available
+    return bool(training) and training.isdisjoint(validation) and bool(validation) == bool(proposed[Split.VALIDATION])

@@ -7,15 +7,13 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from statistics import NormalDist
-from typing import Literal
 
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
 from fedward_protocol.plan import Data, Target
-
-Split = Literal["training", "validation", "test"]
+from fedward_protocol.splits import Split
 
 _MAX_LACKING = 10_000_000
 
@@ -77,7 +75,7 @@ def chance_of_validation(sites: Iterable[SiteSize], data: Data, *, has_noise: bo
     for site in sites:
         sizes = site.sizes(data)
         if sizes.training >= site.smallest_group:
-            chance_of_none *= 1 - chance_of_scores(site, "validation", sizes.validation, data, has_noise=has_noise)
+            chance_of_none *= 1 - chance_of_scores(site, Split.VALIDATION, sizes.validation, data, has_noise=has_noise)
     return 1 - chance_of_none
 
 

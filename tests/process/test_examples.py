@@ -104,8 +104,8 @@ def test_pretraining_uses_scans_without_masks_and_starts_a_segmentation_with_uns
     assert all(np.array_equal(start[name], end[name]) for name in end)
     assert overall(segmentation.out, "dice", "test") > 0.8
     for site, cases in {"north": 12, "south": 6}.items():
-        before = {member.case: member.part for member in cohort_of(pretrained, site).members}
-        tested = [member.case for member in cohort_of(segmentation, site).members if member.part == "test"]
+        before = {member.case: member.split for member in cohort_of(pretrained, site).members}
+        tested = [member.case for member in cohort_of(segmentation, site).members if member.split == "test"]
         assert len(before) == cases
         assert {before[case] for case in tested} <= {"test"}
 

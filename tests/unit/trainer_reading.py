@@ -21,7 +21,7 @@ def _planned(folder, asked):
 
 
 def _reading(folder):
-    return [(case.name, case.files, case.classes, case.patient, case.side, case.fault) for case in folder.cases]
+    return [(case.name, case.files, case.classes, case.patient, case.split, case.fault) for case in folder.cases]
 
 
 @pytest.fixture(autouse=True)

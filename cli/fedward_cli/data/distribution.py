@@ -15,10 +15,11 @@ from numpy.typing import NDArray
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.site_folders import as_name
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.letters import base_letters
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 FIRST_SITES = ("north", "south", "east", "west")
@@ -121,12 +122,12 @@ def _distribute(
         if case.patient in places:
             groups[places[case.patient]].append(case)
         else:
-            groups.setdefault(TEST, []).append(replace(case, side=None))
+            groups.setdefault(Split.TEST, []).append(replace(case, split=Split.UNDECIDED))
     return groups
 
 
 def _untested(cases: Sequence[Case]) -> list[Case]:
-    return [case for case in cases if case.side != TEST]
+    return [case for case in cases if case.split != Split.TEST]
 
 
 def _of_members(places: Places, lots: Mapping[Patient, Patient]) -> Places:
@@ -136,9 +137,9 @@ def _of_members(places: Places, lots: Mapping[Patient, Patient]) -> Places:
 
 def _beside_test(cases: Sequence[Case], test: float, seed: int) -> _Patients:
     """Set the declared test patients aside, or without any the share `test` of all patients, and return the others."""
-    if tested := {case.patient for case in cases if case.side == TEST}:
+    if tested := {case.patient for case in cases if case.split == Split.TEST}:
         return _beside_test([case for case in cases if case.patient not in tested], 0, seed)
-    held_out = {case.patient for case in cases if case.side == VALIDATION}
+    held_out = {case.patient for case in cases if case.split == Split.VALIDATION}
     validation = _shuffled(held_out, seed)
     training = _shuffled({case.patient for case in cases} - held_out, seed)
     test_count = max(1, round(test * (len(training) + len(validation)))) if test else 0

@@ -39,7 +39,7 @@ def write_page(path: Path, report: CheckReport, most_cases: int) -> None:
             "found": found.inspection.cases or 0,
             "usable": found.inspection.complete or 0,
             "facts": list(survey_facts(found)),
-            "cases": list(_cases(root, report, found, most_cases, palette)) if found.sides else [],
+            "cases": list(_cases(root, report, found, most_cases, palette)) if found.cases_used else [],
         }
         for root, found in report.surveys.items()
     ]
@@ -63,7 +63,7 @@ def _chosen(found: Survey, most: int) -> list[str]:
     Cases are taken in turn from each warning and from an evenly spaced sample of the dataset. Near-duplicates have
     their own section.
     """
-    names = [case.name for case, _ in found.sides]
+    names = [case.name for case, _ in found.cases_used]
     spread = names[:: max(1, len(names) // most)]
     rarest_first = sorted((each.cases for each in found.notices if each.code != Code.NEAR_COPIES), key=len)
     turns = chain.from_iterable(zip_longest(*rarest_first, spread))
@@ -81,7 +81,7 @@ def _cases(
     `palette` collects each label's colour, so that a label has the same colour in all datasets.
     """
     folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).folder
-    cases = {case.name: case for case, _ in found.sides}
+    cases = {case.name: case for case, _ in found.cases_used}
     drawn = [report.data.lesion] if report.data.lesion else list(folder.label_values)
     colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in drawn}
     for name in _chosen(found, most):

@@ -17,7 +17,6 @@ from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
 from fedward_imaging.cpu import reading_threads
-from fedward_imaging.datasets.cases import SPLITS
 from fedward_imaging.datasets.job_cases import used_after
 from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
 from fedward_imaging.datasets.pooled import PooledDataset
@@ -28,6 +27,7 @@ from fedward_protocol.datasets.enrolment import EarlierCases
 from fedward_protocol.datasets.pools import POOL_FILE, Pool, case_key, is_pool, pooled_name
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import USED_SPLITS, Split
 from fedward_protocol.text import listed
 
 _DRAFT = f"{POOL_FILE}.tmp"
@@ -41,7 +41,7 @@ class Member:
     site: str
     case: str
     patient: str
-    split: str
+    split: Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,8 +120,8 @@ def write_pool(
         InputError: `out` is in use, a site's dataset cannot be used, the sites do not fit each other, or they have no
             case of these splits.
     """
-    if unknown := sorted(set(splits) - set(SPLITS)):
-        raise InputError(f"{listed(unknown)} is not a split; choose among {listed(SPLITS)}")
+    if unknown := sorted(set(splits) - set(USED_SPLITS)):
+        raise InputError(f"{listed(unknown)} is not a split; choose among {listed(USED_SPLITS)}")
     _check_destination(out, sites)
     read = {site: _read(site, sites[site], selection, earlier, min_cases) for site in sorted(sites)}
     chosen = {site: found for site, found in read.items() if any(each.split in splits for each in found.used)}

@@ -20,7 +20,7 @@ from fedward_cli.data.unlabelled_scans import deal_unlabelled_scans, find_unlabe
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
-from fedward_imaging.datasets.cases import TEST, Case, Folder
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
 from fedward_imaging.datasets.patient_patterns import find_patient
@@ -36,6 +36,7 @@ from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 _MAX_SITES = 10_000
@@ -158,7 +159,7 @@ def split_dataset(
         classified = classes.add_to([*cases, *unlabelled])
         cases, unlabelled = classified[: len(cases)], classified[len(cases) :]
     groups = distribute(cases, shares, test=test, seed=seed, column=column, skew=skew, drawn_with=checked.drawn_with)
-    drawn_test = 0.0 if any(case.side == TEST for case in cases) else test
+    drawn_test = 0.0 if any(case.split == Split.TEST for case in cases) else test
     dealt = deal_unlabelled_scans(unlabelled, groups, test=drawn_test, seed=seed, by=None if skew else column)
     total = len(cases) + sum(map(len, dealt.values()))
     are_targets_certain = bool(targets or folder.declared_targets) or len(own_targets) == 1
@@ -180,13 +181,13 @@ def split_dataset(
         for name, group in groups.items():
             written = [case if knows_patients else replace(case, patient=None) for case in (*group, *dealt[name])]
             if classes:
-                classes.write_table(written, Path(staging, name), with_split=name != TEST)
+                classes.write_table(written, Path(staging, name), with_split=name != Split.TEST)
             write_further_tables(tables, written, Path(staging, name))
             names = write_subset(
                 original, written[: len(group)], written[len(group) :], Path(staging, name), count_copy
             )
             mark_as_copy(Path(staging, name), snapshot)
-            if name == TEST and not test:
+            if name == Split.TEST and not test:
                 Path(staging, name, OPTIONAL_TEST).touch()
             counts = {title: _counts(each, group) for title, each in shown.items()}
             parts[name] = Part(out / name, names, len({case.patient for case in group}), counts)
@@ -203,14 +204,14 @@ def split_dataset(
         'Label them. If a scan without a mask shows nothing, set "missingMasks": "empty" in dataset.json.',
     )
     left_out = problems_of([each for each in checked.read if each.case.name not in copied], folder.unopened)
-    tested = sum(case.side == TEST for case in cases)
+    tested = sum(case.split == Split.TEST for case in cases)
     return SplitResult(parts, left_out, notices, own_targets or folder.targets, tested, are_targets_certain)
 
 
 def _open_with_test_cases(source: Path, selection: Selection) -> Dataset:
     """Open a dataset so that the test cases which it declares are used, and no others are drawn."""
     dataset = open_dataset(source, selection)
-    if not any(each.split == TEST and not each.exclusion for each in dataset.declared()):
+    if not any(each.split == Split.TEST and not each.exclusion for each in dataset.declared()):
         return dataset
     data = selection.data.model_copy(update={"test_fraction": ANY_TEST_FRACTION})
     return open_dataset(source, replace(selection, data=data))
@@ -294,10 +295,12 @@ def _check_folders(source: Path, out: Path) -> None:
 
 def _used_cases(source: Path, checked: CheckedDataset[None]) -> list[Case]:
     """Return the cases that a job would use, with their patient, and their split if the dataset declares it."""
-    drawn = {each.case.files for each in checked.dataset.declared() if each.split is None}
-    drawn -= {each.case.files for each in checked.used if each.split == TEST}  # a copy of a test case stands for it
+    drawn = {each.case.files for each in checked.dataset.declared() if each.split is Split.UNDECIDED}
+    drawn -= {
+        each.case.files for each in checked.used if each.split == Split.TEST
+    }  # a copy of a test case stands for it
     cases = [
-        replace(each.case, patient=each.patient, side=None if each.case.files in drawn else each.split)
+        replace(each.case, patient=each.patient, split=Split.UNDECIDED if each.case.files in drawn else each.split)
         for each in checked.used
     ]
     if not cases:

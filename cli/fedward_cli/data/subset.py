@@ -14,16 +14,7 @@ from typing import Any
 
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.cases import (
-    LISTED_FORMATS,
-    MASKS_FORMAT,
-    PAIRS_FORMAT,
-    TEST,
-    TRAINING,
-    VALIDATION,
-    Case,
-    Folder,
-)
+from fedward_imaging.datasets.cases import LISTED_FORMATS, MASKS_FORMAT, PAIRS_FORMAT, Case, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, find_description
 from fedward_imaging.datasets.discovery import automatic_labels
 from fedward_imaging.datasets.discovery.brats import RELEASES
@@ -41,6 +32,7 @@ from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.spreadsheets import copied_csv
 from fedward_protocol.tasks import task_of_job
 
@@ -152,18 +144,22 @@ def write_subset(
     # Even an empty one shows that the folder is a dataset, and not a patient or a class of its parent.
     _write_json(target / DESCRIPTION, document)
     splits = _splits(named[: len(used)], named[len(used) :])
-    if TEST in splits or (VALIDATION in splits and VALIDATION not in document):
+    if Split.TEST in splits or (Split.VALIDATION in splits and Split.VALIDATION not in document):
         _write_json(target / SPLIT, splits)
     return names[: len(used)]
 
 
+def _listed_split(case: Case) -> Split:
+    return case.split if case.split.is_used else Split.TRAINING
+
+
 def _splits(used: Sequence[tuple[str, Case]], unlabelled: Sequence[tuple[str, Case]]) -> dict[str, list[str]]:
-    splits: dict[str, list[str]] = {TRAINING: []}
+    splits: dict[str, list[str]] = {Split.TRAINING: []}
     for name, case in used:
-        splits.setdefault(case.side or TRAINING, []).append(name)
+        splits.setdefault(_listed_split(case), []).append(name)
     for name, case in unlabelled:
         # A split with only unlabelled scans would keep the site from drawing its own.
-        splits.get(case.side or TRAINING, []).append(name)
+        splits.get(_listed_split(case), []).append(name)
     return splits
 
 
@@ -183,11 +179,11 @@ def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
     if not any(isinstance(source.document.get(key), list) for key in _LISTS):
         return {"numTraining": len(cases)}
     # Listed without label maps, validation cases would be read as test cases; split.json names them instead.
-    is_held_out = [case.side == VALIDATION and case.is_labelled and not source.folder.targets for case in cases]
+    is_held_out = [case.split == Split.VALIDATION and case.is_labelled and not source.folder.targets for case in cases]
     training = [_entry(source, case) for case, is_out in zip(cases, is_held_out, strict=True) if not is_out]
-    lists = {"numTraining": len(training), TRAINING: training, "numTest": 0, "test": []}
+    lists = {"numTraining": len(training), Split.TRAINING: training, "numTest": 0, "test": []}
     if validation := [_entry(source, case) for case in compress(cases, is_held_out)]:
-        lists |= {"numValidation": len(validation), VALIDATION: validation}
+        lists |= {"numValidation": len(validation), Split.VALIDATION: validation}
     return lists
 
 

@@ -16,7 +16,6 @@ from fedward_cli.data.split import ANY_TEST_FRACTION, SplitResult
 from fedward_cli.errors import visible
 from fedward_cli.jobs.findings import DataFinding
 from fedward_cli.report.class_table import TABULATED
-from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.discovery.account import Account, Role
 from fedward_imaging.datasets.patient_classes import PATIENT_LEVEL_ADVICE
 from fedward_imaging.survey import Survey
@@ -24,6 +23,7 @@ from fedward_imaging.survey.edges import AXES
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan.data import UNLABELLED
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed, per_axis
 
 Fact = tuple[str, str]
@@ -77,10 +77,13 @@ def survey_text(title: str, found: Survey) -> str:
 def survey_facts(found: Survey) -> Iterator[Fact]:
     """Yield the (topic, text) lines that describe a dataset's cases and patients, and how its files were read."""
     if found.inspection.cases:
-        sides = Counter(side for _, side in found.sides)
+        sizes = Counter(split for _, split in found.cases_used)
         tests = f", {found.declared_tests} for testing" if found.declared_tests else ""
         counts = f"{found.inspection.cases} found, {found.inspection.complete} usable"
-        yield "cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation{tests}"
+        yield (
+            "cases",
+            f"{counts}: {sizes[Split.TRAINING]} for training, {sizes[Split.VALIDATION]} for validation{tests}",
+        )
     if found.opted_out is not None:
         yield "opt-outs", f"{_counted(found.opted_out, 'patient')} left out"
     if found.set_aside:
@@ -88,7 +91,7 @@ def survey_facts(found: Survey) -> Iterator[Fact]:
     if found.statistics:
         source = f", {found.account.sources['patients']}" if found.account else ""
         # The statistics are for planning, so they leave out the test cases.
-        has_tests = bool(found.declared_tests) or any(side == TEST for _, side in found.sides)
+        has_tests = bool(found.declared_tests) or any(split is Split.TEST for _, split in found.cases_used)
         omits_tests = has_tests and found.statistics.cases < found.inspection.complete
         if omits_tests:
             yield "patients", f"{found.patients}{source}; {found.statistics.patients} for training and validation"
@@ -144,7 +147,7 @@ def split_text(result: SplitResult) -> str:
         lines.append(textwrap.fill(visible(choice), _WIDTH))
         targets = (suggested,)
     options = [word for name in targets for word in ("--target", name)]
-    if result.declared_test_cases and TEST not in result.parts:
+    if result.declared_test_cases and Split.TEST not in result.parts:
         options += ["--test-fraction", str(ANY_TEST_FRACTION)]
     command = visible(f"  {shlex.join(['fedward', 'run', str(folder), *options])}")
     return "\n".join([*lines, "", "Next:", command])

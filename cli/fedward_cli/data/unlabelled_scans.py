@@ -8,11 +8,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.data.distribution import Column
-from fedward_imaging.datasets.cases import TEST, Case, Unused
+from fedward_imaging.datasets.cases import Case, Unused
 from fedward_imaging.datasets.opening import CheckedDataset, Exclusion, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason
+from fedward_protocol.splits import Split
 
 
 def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[Case]:
@@ -26,14 +27,14 @@ def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[C
         lacks_mask = declared.exclusion is None and problem is not None and problem.reason is Reason.LABEL_MISSING
         if not (declared.exclusion is Exclusion.NO_CLASS or (lacks_mask and not may_have_lost_masks)):
             continue
-        if declared.case.images and not declared.may_have_opted_out and declared.split != "":
-            scans.append(replace(declared.case, patient=placed.patient, side=declared.split))
+        if declared.case.images and not declared.may_have_opted_out and declared.split is not Split.UNUSED:
+            scans.append(replace(declared.case, patient=placed.patient, split=declared.split))
     if not may_have_lost_masks and Unused.NO_MASK in folder.unused.values():
         scans += _outside_the_cases(source, checked)
-    if any(placed.split == TEST for placed in checked.used):
+    if any(placed.split == Split.TEST for placed in checked.used):
         return scans
     # A test split without any label is that of a challenge.
-    return [scan for scan in scans if scan.side != TEST]
+    return [scan for scan in scans if scan.split != Split.TEST]
 
 
 def _outside_the_cases(source: Path, checked: CheckedDataset[None]) -> Iterator[Case]:
@@ -49,9 +50,9 @@ def _outside_the_cases(source: Path, checked: CheckedDataset[None]) -> Iterator[
     }
     for scan in scans:
         lacks_mask = all(dataset.folder.unused.get(path) is Unused.NO_MASK for path in scan.case.image_files)
-        if scan.case.images and lacks_mask and scan.exclusion is None and scan.split != "":
+        if scan.case.images and lacks_mask and scan.exclusion is None and scan.split is not Split.UNUSED:
             patient = known.get(scan.patient, scan.patient)
-            yield replace(scan.case, patient=patient, side=scan.split, needs_no_label=False)
+            yield replace(scan.case, patient=patient, split=scan.split, needs_no_label=False)
 
 
 def deal_unlabelled_scans(
@@ -66,17 +67,17 @@ def deal_unlabelled_scans(
         seed: With a patient's name, it decides the patient's site.
         by: The column whose values are the sites, if any. A patient without a value gets no site.
     """
-    sites = {name: cases for name, cases in groups.items() if name != TEST}
+    sites = {name: cases for name, cases in groups.items() if name != Split.TEST}
     places = {case.patient: name for name, cases in groups.items() for case in cases}
     values = by.values if by else {}
     site_of_value = {values[case.name]: name for name in sites for case in sites[name] if case.name in values}
     # A patient with a declared test scan must not be dealt to a site by another scan.
-    for scan in sorted(scans, key=lambda scan: scan.side != TEST):
+    for scan in sorted(scans, key=lambda scan: scan.split != Split.TEST):
         if scan.patient in places:
             continue
         generator = random.Random(f"{seed} {scan.patient}")  # noqa: S311 - it protects nothing
-        if TEST in groups and (scan.side == TEST or generator.random() < test):
-            places[scan.patient] = TEST
+        if Split.TEST in groups and (scan.split == Split.TEST or generator.random() < test):
+            places[scan.patient] = Split.TEST
         elif by is None:
             (places[scan.patient],) = generator.choices(list(sites), [len(cases) for cases in sites.values()])
         elif values.get(scan.name) in site_of_value:
@@ -84,5 +85,5 @@ def deal_unlabelled_scans(
     dealt: dict[str, list[Case]] = {name: [] for name in groups}
     for scan in scans:
         if place := places.get(scan.patient):
-            dealt[place].append(replace(scan, side=None) if place == TEST else scan)
+            dealt[place].append(replace(scan, split=Split.UNDECIDED) if place == Split.TEST else scan)
     return dealt

@@ -11,10 +11,11 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import receipt_of
 from fedward_cli.folders.trained_model import data_folders_of, initial_weights_of, lineage_of, runs_behind
 from fedward_cli.records import read_result
-from fedward_protocol.datasets.cohort import Cohort, Part
+from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +69,10 @@ class ModelHistory:
 
     def trained_sites(self) -> list[RunSite]:
         """Return the sites whose updates are in the model, the newest run first."""
-        return [site for site in self.sites if "training" not in unused_splits(site.run, site.name)]
+        return [site for site in self.sites if Split.TRAINING not in unused_splits(site.run, site.name)]
 
 
-def unused_splits(run: Folder, site: str) -> set[Part]:
+def unused_splits(run: Folder, site: str) -> set[Split]:
     """Return the splits of a training site that have had no influence on a run's final model, because it was absent.
 
     If the run's result cannot be read, every split counts as used.
@@ -85,14 +86,14 @@ def unused_splits(run: Folder, site: str) -> set[Part]:
     for own in result.sites:
         # A site that only came later has still helped to choose the model and its threshold.
         if own.name == site and not own.rounds and not own.metrics:
-            return {"training", "validation"}
-    return {"training"}
+            return {Split.TRAINING, Split.VALIDATION}
+    return {Split.TRAINING}
 
 
 def as_used(cohort: Cohort, run: Folder, site: str) -> Cohort:
     """Return a site's cohort without the patients whom the run's final model has not seen, as the site was absent."""
     unused = unused_splits(run, site)
-    return replace(cohort, members=tuple(member for member in cohort.members if member.part not in unused))
+    return replace(cohort, members=tuple(member for member in cohort.members if member.split not in unused))
 
 
 def sites_of_run(run: Folder, plan: Plan) -> list[RunSite]:
@@ -129,7 +130,7 @@ def _absent_sites(weights: Path) -> set[tuple[str, str]]:
     oldest = weights
     for run in runs_behind(weights):
         plan = run.read_plan()
-        absent |= {(plan.job.uid, site) for site in plan.training_sites if "training" in unused_splits(run, site)}
+        absent |= {(plan.job.uid, site) for site in plan.training_sites if Split.TRAINING in unused_splits(run, site)}
         if run.weights.is_symlink():
             oldest = initial_weights_of(run)
     if receipt := receipt_of(oldest):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import cast
 
 from fedward_cli.data.copies import check_copies
 from fedward_cli.errors import InputError
@@ -14,13 +13,13 @@ from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import initial_weights_of
 from fedward_cli.local.ancestry import earlier_cases
 from fedward_imaging.cpu import reading_threads
-from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.job_cases import used_after
 from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.programs.declarations import open_if_known
-from fedward_protocol.datasets.cohort import Member, Part, pseudonym
+from fedward_protocol.datasets.cohort import Member, pseudonym
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 
 def signatures_of(site: RunSite, members: Sequence[Member]) -> dict[Member, bytes]:
@@ -57,7 +56,7 @@ def expected_cases(site: RunSite, min_cases: int) -> list[ExpectedCase]:
         return []
     used = checked.used
     if site.plan.is_external(site.name):
-        used = [replace(each, split=TEST) for each in checked.cases if each.checked.is_usable]
+        used = [replace(each, split=Split.TEST) for each in checked.cases if each.checked.is_usable]
     elif site.run.weights.is_symlink() and (
         earlier := earlier_cases(initial_weights_of(site.run), site.name, site.data)
     ):
@@ -67,7 +66,7 @@ def expected_cases(site: RunSite, min_cases: int) -> list[ExpectedCase]:
     cases = []
     for each in used:
         image = pseudonym(key, each.checked.image_digest or "")
-        member = Member(pseudonym(key, each.case.name), pseudonym(key, each.patient), cast("Part", each.split), image)
+        member = Member(pseudonym(key, each.case.name), pseudonym(key, each.patient), each.split, image)
         cases.append(ExpectedCase(each.case.name, checked.drawn_with.get(each.patient, each.patient), member))
     return cases
 

@@ -20,6 +20,7 @@ from fedward_node.trainer.erasure import copies_at_rest
 from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection, erased_record
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.files import write_file
+from fedward_protocol.splits import Split
 
 _NAMES_IN_LOGS = (r"\bcase (.+?) (?:cannot|has|needs|is) ", r"[\w.-]*\w", r"[\w-]+", r"[^\W_]+")
 """Patterns that find possible case names in a log line: Fedward's "case NAME" first, then ever shorter words."""
@@ -46,10 +47,12 @@ class SiteFiles:
         at_trainer = list(copies_at_rest(self._folder.trainer(self._site), selection))
         copies = [*at_trainer, *self._beyond_the_trainer(selection)]
         examples = self._folder.out / EXAMPLES / f"{self._site}.npz"
-        pictured = "test" if self._plan.only_tests else "validation"
-        if pictured in selection.parts and examples.exists():
+        pictured = Split.TEST if self._plan.only_tests else Split.VALIDATION
+        if pictured in selection.splits and examples.exists():
             copies += [Copy.whole(examples, Content.PICTURES), *_in_report(self._folder.out)]
-        elif selection.parts & {"validation", "test"} and any(copy.content is Content.SCORES for copy in at_trainer):
+        elif selection.splits & {Split.VALIDATION, Split.TEST} and any(
+            copy.content is Content.SCORES for copy in at_trainer
+        ):
             # The report comes last, because it is drawn again from the scores that remain.
             copies += _in_report(self._folder.out, _PATIENT_DOTS, Content.UNNAMED_SCORES)
         return _removing_first(self._folder.out / REPORT, copies)
@@ -95,9 +98,9 @@ class SiteFiles:
             yield from holdings.of_patients(stored, selection)
         for earlier in sorted(folder.out.glob(f"{EARLIER}/rounds-*")):
             yield from copies_at_rest(Folder(earlier).trainer(site), selection)
-            if "validation" in selection.parts:
+            if Split.VALIDATION in selection.splits:
                 yield from _in_report(earlier)
-            elif "test" in selection.parts:
+            elif Split.TEST in selection.splits:
                 yield from _in_report(earlier, _PATIENT_DOTS, Content.UNNAMED_SCORES)
         # Any word can be in a log, so only a name that the cohort has is searched there.
         if selection.patients:

@@ -19,12 +19,13 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
 from fedward_cli.folders.run_data import used_data
 from fedward_cli.folders.trained_model import initial_weights_of
-from fedward_protocol.datasets.cohort import Cohort, Member, Part, key_id
+from fedward_protocol.datasets.cohort import Cohort, Member, key_id
 from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.datasets.pools import is_pool, read_pool
 from fedward_protocol.datasets.seen_patients import add_use, earlier_uses, inflates_score, uses_of_near_duplicates
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 
 class Gap(Enum):
@@ -47,7 +48,7 @@ class SeenCase(NamedTuple):
 
     site: str
     member: Member
-    use: Part
+    use: Split
     is_near_duplicate: bool
 
 
@@ -103,9 +104,9 @@ def overlap_within_run(
     if not lists_own_cases:
         # Only then does a fingerprint come from the voxels. It also finds scans that are too small to be searched.
         groups += _cases_by_scan(cohorts)
-    uses = {(site, member): member.part for group in groups for site, member in group}
+    uses = {(site, member): member.split for group in groups for site, member in group}
     for (site, member), use in uses_of_near_duplicates(uses, groups).items():
-        if inflates_score(use, member.part) and not member.has_left:
+        if inflates_score(use, member.split) and not member.has_left:
             overlap.seen.append(SeenCase(site, member, use, is_near_duplicate=True))
     return overlap
 
@@ -133,7 +134,7 @@ def overlap_with_ancestors(folder: Folder, plan: Plan, cohorts: Mapping[str, Coh
         overlap.known[site.name] = {member.case for member in cohort.members if member.patient in uses}
         only_validates = _is_pool_of_validation(site)
         for member in _scored_members(cohort):
-            split = "validation" if only_validates else member.part
+            split = Split.VALIDATION if only_validates else member.split
             if inflates_score(uses.get(member.patient), split):
                 overlap.seen.append(SeenCase(site.name, member, uses[member.patient], is_near_duplicate=False))
             elif inflates_score(similar.get((site.name, member)), split):
@@ -145,7 +146,9 @@ def left_out_as_seen(folder: Folder, site: str) -> set[str]:
     """Return the pseudonyms of the cases that a site has not scored because the model has seen them."""
     listed = CohortFolder.of_trainer(folder.trainer(site)).read_seen()
     return {
-        member.case for member in cohort_of(folder, site).members if member.case in listed and member.part == "unused"
+        member.case
+        for member in cohort_of(folder, site).members
+        if member.case in listed and member.split == Split.UNUSED
     }
 
 
@@ -176,13 +179,13 @@ def _cases_by_scan(cohorts: Mapping[str, Cohort]) -> Iterable[list[tuple[str, Me
 
 
 def _scored_members(cohort: Cohort) -> list[Member]:
-    return [each for each in cohort.members if each.part in ("validation", "test") and not each.has_left]
+    return [each for each in cohort.members if each.split in (Split.VALIDATION, Split.TEST) and not each.has_left]
 
 
 def _is_pool_of_validation(site: RunSite) -> bool:
     """Return whether a site stands for other sites' validation patients, as in a comparison without a test."""
     try:
-        return is_pool(site.data) and read_pool(site.data).splits == {"validation"}
+        return is_pool(site.data) and read_pool(site.data).splits == {Split.VALIDATION}
     except RefusedError:
         return False
 
@@ -201,7 +204,7 @@ def _earlier_cohorts(folder: Folder, gaps: set[Gap]) -> list[tuple[RunSite, Coho
             has_same_key = False
         if has_same_key:
             cohorts.append((site, as_used(cohort, site.run, site.name)))
-        elif unused_splits(site.run, site.name) >= {"training", "validation"}:
+        elif unused_splits(site.run, site.name) >= {Split.TRAINING, Split.VALIDATION}:
             # A site that never started has no cohort, and the model has seen none of its patients.
             continue
         else:
@@ -211,7 +214,7 @@ def _earlier_cohorts(folder: Folder, gaps: set[Gap]) -> list[tuple[RunSite, Coho
 
 def _near_duplicates(
     scored: Sequence[tuple[RunSite, Cohort]], earlier: Sequence[tuple[RunSite, Cohort]], gaps: set[Gap]
-) -> dict[tuple[str, Member], Part]:
+) -> dict[tuple[str, Member], Split]:
     """Return the use that the `earlier` sites made of each scored case's near-duplicates, by its site and member."""
     try:
         from fedward_cli.local.cohort_scans import signatures_of
@@ -231,11 +234,11 @@ def _near_duplicates(
             owners.setdefault(signature, f"{site.data}/{member.patient}")
         return searchable
 
-    uses: dict[bytes, Part] = {}
+    uses: dict[bytes, Split] = {}
     for site, cohort in earlier:
-        seen = [each for each in cohort.members if inflates_score(each.part, "test")]
+        seen = [each for each in cohort.members if inflates_score(each.split, Split.TEST)]
         for member, signature in read(site, seen).items():
-            add_use(uses, signature, member.part)
+            add_use(uses, signature, member.split)
     if not uses:
         return {}
     of_scored = {}

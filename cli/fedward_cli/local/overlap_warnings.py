@@ -25,13 +25,13 @@ from fedward_cli.records import WARNINGS, DataWarning, Problem, Result, Warnings
 from fedward_cli.records.findings import OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
 from fedward_cli.report.wording import plural
 from fedward_protocol.advice import Advice
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.findings import Code
 from fedward_protocol.plan import Plan
 from fedward_protocol.program_syntax import asks_for_cases
+from fedward_protocol.splits import Split
 
-_VERBS = {"training": "trained", "validation": "validated"}
+_VERBS = {Split.TRAINING: "trained", Split.VALIDATION: "validated"}
 
 
 def with_overlap(result: Result, folder: Folder, job: JobFile, own: Overlap, earlier: Overlap) -> Result:
@@ -49,7 +49,7 @@ def with_overlap(result: Result, folder: Folder, job: JobFile, own: Overlap, ear
         detail = "cases whose patients or scans the model has seen are not scored; the site's trainer log names them"
         problems += (Problem(reason=SEEN_CASES_LEFT_OUT, site=name, detail=detail),)
 
-    affected = {each.site for each in (*own.seen, *earlier.seen) if each.member.part == "test"}
+    affected = {each.site for each in (*own.seen, *earlier.seen) if each.member.split == Split.TEST}
     sites = []
     for site in result.sites:
         if site.name in affected:
@@ -140,7 +140,7 @@ def _near_duplicate_warning(
         return DataWarning(code=Code.NEAR_COPIES, sites=sites, message=message, needs_action=False)
     cases = "some scored cases"
     if _may_count(overlap.seen, plan, job):
-        counts = Counter(each.member.part for each in overlap.seen)
+        counts = Counter(each.member.split for each in overlap.seen)
         cases = " and ".join(plural(count, f"{split} case") for split, count in sorted(counts.items()))
         if overlap.gaps:
             cases = f"at least {cases}"
@@ -164,10 +164,10 @@ def _may_count(seen: Sequence[SeenCase], plan: Plan, job: JobFile | None) -> boo
     return True
 
 
-def _by_site_and_split(seen: Sequence[SeenCase]) -> dict[tuple[str, Part], list[SeenCase]]:
+def _by_site_and_split(seen: Sequence[SeenCase]) -> dict[tuple[str, Split], list[SeenCase]]:
     groups = defaultdict(list)
     for each in seen:
-        groups[each.site, each.member.part].append(each)
+        groups[each.site, each.member.split].append(each)
     return groups
 
 

@@ -18,9 +18,9 @@ from fedward_cli.local.overlap import cohorts_of, overlap_with_ancestors, overla
 from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.cohort import Cohort, Member
 from fedward_protocol.datasets.enrolment import CohortFolder
-from fedward_protocol.datasets.held_out import HELD_OUT_PARTS
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
+from fedward_protocol.splits import HELD_OUT_SPLITS
 from fedward_protocol.text import listed
 
 if TYPE_CHECKING:
@@ -85,8 +85,8 @@ def _left_out(cases: Sequence[ExpectedCase], seen: set[Member], *, is_external: 
     """Return the scored cases that share a patient or a lot with the `seen` ones."""
     lots = {case.lot for case in cases if case.member in seen}
     left_out = []
-    for part in HELD_OUT_PARTS:
-        scored = [case for case in cases if case.member.part == part]
+    for split in HELD_OUT_SPLITS:
+        scored = [case for case in cases if case.member.split == split]
         affected = [case for case in scored if case.lot in lots]
         # A site that trains keeps a split that would be empty, and its scores get a warning.
         if is_external or len(affected) < len(scored):

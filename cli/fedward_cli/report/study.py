@@ -158,7 +158,7 @@ def _count_training(out: Path, site: SiteResult, result: Result) -> int:
         members = CohortFolder.of_trainer(Folder(out).trainer(site.name)).read_fixed().members
     except (OSError, ValueError):  # only a run's owner can read its cohorts
         return 0
-    patients = [each.patient for each in members if each.part == "training" and not each.has_left]
+    patients = [each.patient for each in members if each.split == "training" and not each.has_left]
     return len(set(patients)) if _counts_patients(site, result) else len(patients)
 
 

@@ -8,6 +8,7 @@ from fedward_autoconfig.small_sites import SiteSize
 from fedward_cli.study.subject import Subject
 from fedward_operator.hub.withheld_scores import Outlook
 from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
+from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 
 
 def describe_split(subject: Subject) -> str | None:
@@ -23,7 +24,7 @@ def describe_split(subject: Subject) -> str | None:
         f"{sizes.test} for the test"
     ]
     is_fixed = _fixed_split(subject) is not None
-    for split in ("validation", "test"):
+    for split in HELD_OUT_SPLITS:
         answer = outlook.answer(subject.site, split)
         if answer.is_negative:
             sentences.append(f"With these numbers, your hospital sends no {split} scores ({answer.cause})")
@@ -48,7 +49,7 @@ def warn_of_size(subject: Subject) -> Iterator[str]:
         return
     outlook = Outlook(subject.plan, {subject.site: size})
     is_external = subject.plan.is_external(subject.site)
-    answer = outlook.answer(subject.site, "test" if is_external else "training")
+    answer = outlook.answer(subject.site, Split.TEST if is_external else Split.TRAINING)
     if answer.is_negative:
         proviso = "" if size.counted or is_external else ", unless your dataset has its own split"
         yield (

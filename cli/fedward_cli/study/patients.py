@@ -40,6 +40,7 @@ from fedward_protocol.datasets.opt_outs import names_in_line
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.files import digest_file
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.stripped_copies import original_digest
 
 _CAVEAT = "Jobs without a cohort may have used the patient too."
@@ -422,8 +423,8 @@ def _add_earlier_runs(answer: Answer, folder: Folder, name: str) -> None:
         for site in plan.sites:
             store = CohortStore(run.gateway(site))
             uses = store.uses_of(store.find(query))
-            for part in sorted({use.part for use in uses if use.record.job == plan.job}):
-                role = "trained" if part == "training" and plan.rounds.count else "did not train"
+            for split in sorted({use.split for use in uses if use.record.job == plan.job}):
+                role = "trained" if split == Split.TRAINING and plan.rounds.count else "did not train"
                 answer.is_known = True
                 answer.lines.append(
                     f"{site}: this run continues {run.out}, whose cohort has them and which they {role}; "
@@ -458,7 +459,7 @@ def _describe(use: PatientUse, stripped: Mapping[str, str]) -> str:
     if copy := stripped.get(record.model or ""):
         model += f", whose stripped copy is {copy[:12]}"
     job = f"{record.job.namespace}/{record.job.name}"
-    return f"{job} on {record.dataset}, from {record.fixed_at:%Y-%m-%d}: {cases} for {use.part}{left}{model}"
+    return f"{job} on {record.dataset}, from {record.fixed_at:%Y-%m-%d}: {cases} for {use.split}{left}{model}"
 
 
 def _by_folder(copies: Iterable[tuple[PurePath, str]]) -> Iterator[str]:

@@ -18,7 +18,7 @@ from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Checked, Folder, T
 from fedward_imaging.datasets.classified_cases import Example, examples_of_job
-from fedward_imaging.datasets.job_cases import Split
+from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset
 from fedward_imaging.datasets.selection import Selection, may_be_private
@@ -37,7 +37,7 @@ Pictures: TypeAlias = Callable[[], torch.Tensor]
 
 def load_features(
     job: fedward.Job, plan: Plan, threads: int, compute: Callable[[torch.Tensor], Features], store: FeatureStore
-) -> Split[Example[Features]]:
+) -> JobCases[Example[Features]]:
     """Read each case that the store lacks, and keep only its features, which a large site holds in half precision.
 
     Raises:
@@ -64,7 +64,7 @@ def load_features(
     return split
 
 
-def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[Pictures]]:
+def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> JobCases[Example[Pictures]]:
     """Read each case, and cache its 2D images while there is room.
 
     Raises:
@@ -88,7 +88,7 @@ def classes_in(examples: Sequence[Example[Any]]) -> Classes:
     return np.array([[UNKNOWN if each is None else each for each in example.classes] for example in examples], np.int64)
 
 
-def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDataset[T]]) -> Split[Example[T]]:
+def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDataset[T]]) -> JobCases[Example[T]]:
     """Load and split the cases of each dataset folder separately, and join the results.
 
     Only a baseline, which trains on the pooled data of all sites, has several folders. Its case names get a prefix.
@@ -97,7 +97,7 @@ def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDatase
     splits = [examples_of_job(check(open_dataset(root, selection))) for root in job.folders]
     if len(splits) == 1:
         return splits[0]
-    return Split(
+    return JobCases(
         training=_joined([split.training for split in splits]),
         validation=_joined([split.validation for split in splits]),
         test=_joined([split.test for split in splits]),

@@ -13,7 +13,6 @@ import numpy as np
 
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.logistic import log_probabilities
-from fedward_imaging.datasets.cases import TRAINING
 from fedward_imaging.datasets.classified_cases import Example
 from fedward_imaging.datasets.job_cases import Listed
 from fedward_imaging.label_check.ranking import Doubt, by_patient
@@ -23,6 +22,7 @@ from fedward_protocol.label_check.doubts import class_note
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, Cause, Estimate, Evidence, label_names
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 _STANDARD_ERRORS = 3.0
 _ERROR_STEP = 0.05
@@ -60,7 +60,7 @@ def check_classes(
             raise RefusedError(Reason.TRAINING_FAILED, "the model's output is not finite")
         known = (target[own] for target, own in zip(targets, case.kept.classes, strict=True) if own is not None)
         logarithms = np.hstack(log_probabilities(logits[None], logit_counts(plan.data)))[0]
-        predictions.append((case, _Prediction(frozenset(known), logarithms, case.split != TRAINING)))
+        predictions.append((case, _Prediction(frozenset(known), logarithms, case.split != Split.TRAINING)))
     doubts = [_doubt(case, prediction, targets, names) for case, prediction in predictions]
     patients = by_patient(predictions)
     of_all = _evidence(patients, targets, names, min_cases)

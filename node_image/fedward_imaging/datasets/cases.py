@@ -12,6 +12,7 @@ from fedward_imaging.datasets.tables.table import Table
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 Labels = Mapping[str, frozenset[int]]
 """Values in the label maps, by the label's name."""
@@ -25,11 +26,6 @@ LISTED_FORMATS = ("decathlon", "nnunet")
 MASKS_FORMAT = "masks"
 PAIRS_FORMAT = "pairs"
 """The name of the format for pairs of scans and masks in no standard layout."""
-
-TRAINING = "training"
-VALIDATION = "validation"
-TEST = "test"
-SPLITS = (TRAINING, VALIDATION, TEST)
 
 T = TypeVar("T")
 
@@ -129,7 +125,7 @@ class Case:
         label: the label map, if there is one.
         masks: instead of a label map, a file for each label.
         patient: the patient's name, if the dataset declares it.
-        side: the declared split, if any: "training", "validation", "test" or "" for left out.
+        split: the split that the dataset declares.
         fault: the arguments of the `RefusedError` that says why the files do not make a case.
         classes: the case's class for each target where the class is known.
         lines: the line numbers of the case's rows in the table of labels.
@@ -154,7 +150,7 @@ class Case:
     label: Volume | None
     masks: Mapping[str, Volume] = field(default_factory=dict)
     patient: str | None = None
-    side: str | None = None
+    split: Split = Split.UNDECIDED
     fault: tuple[Reason, str] | tuple[Reason, str, str] | None = None
     classes: Mapping[str, str] = field(default_factory=dict)
     lines: tuple[int, ...] = ()
@@ -229,7 +225,7 @@ class Origin:
     folder: Folder = field(repr=False)
     case: Case
     patient: str
-    split: str
+    split: Split
 
 
 @dataclass(frozen=True, slots=True)

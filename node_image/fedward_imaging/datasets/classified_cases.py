@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Generic
 
 from fedward_imaging.datasets.cases import Case, T
-from fedward_imaging.datasets.job_cases import Split, cases_of_job
+from fedward_imaging.datasets.job_cases import JobCases, cases_of_job
 from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.patient_classes import (
     check_patient_classes,
@@ -36,7 +36,7 @@ class Example(Generic[T]):
     kept: T
 
 
-def examples_of_job(checked: CheckedDataset[T]) -> Split[Example[T]]:
+def examples_of_job(checked: CheckedDataset[T]) -> JobCases[Example[T]]:
     """Return the job's training, validation and test cases, each with its patient and its class index by target.
 
     A case that lacks the job's lesion loses its classes, but is still counted. The job chooses the lesion's label and

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from statistics import mode
 from typing import Any, Generic
 
-from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
 from fedward_protocol.datasets.cohort import Cohort
@@ -20,6 +20,7 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.findings import SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import USED_SPLITS, Split
 
 _log = logging.getLogger(__name__)
 
@@ -31,12 +32,12 @@ class Listed(Generic[T]):
     folder: Folder
     case: Case
     patient: str
-    split: str
+    split: Split
     kept: T
 
 
 @dataclass(frozen=True, slots=True)
-class Split(Generic[T]):
+class JobCases(Generic[T]):
     """A site's usable cases, divided into training, validation and test, each in the order of their names.
 
     Attributes:
@@ -66,7 +67,7 @@ class Split(Generic[T]):
     set_aside_patients: int = field(default=0, compare=False)
 
 
-def reported_counts(splits: Sequence[Split[Any]], min_cases: int) -> tuple[int, int]:
+def reported_counts(splits: Sequence[JobCases[Any]], min_cases: int) -> tuple[int, int]:
     """Return the numbers of unusable cases and of set-aside cases that the site reports to the hub.
 
     A number is reported as 0 if fewer than `min_cases` patients are behind it. The gateway cannot apply this rule,
@@ -81,7 +82,7 @@ def reported_counts(splits: Sequence[Split[Any]], min_cases: int) -> tuple[int, 
     return skipped, reported([(each.set_aside, each.set_aside_patients) for each in splits])
 
 
-def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
+def cases_of_job(checked: CheckedDataset[T]) -> JobCases[T]:
     """Return the preprocessed cases of each split, and report the job's cohort to the trainer agent.
 
     The cohort is the list of cases and splits that is fixed when a job first reads the data. That first read takes the
@@ -96,7 +97,7 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
     _log_warnings(folder, checked.read, notices)
     skipped = _count_skipped(checked.read, selection.data)
     members = _members(checked)
-    if not (_in_split(members, TRAINING) or selection.is_external):
+    if not (_in_split(members, Split.TRAINING) or selection.is_external):
         detail = f"{len(checked.cases)} cases found, {skipped} of them unusable, none left to train on"
         raise RefusedError(Reason.DATASET_EMPTY, detail)
     if selection.is_external and not members and checked.dataset.enrolment.follows_other_jobs():
@@ -105,39 +106,39 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
         )
     listed = [each for each in members if not folder.is_unclassified(each.case)]
     unclassified = [each for each in members if folder.is_unclassified(each.case)]
-    training = _in_split(listed, TRAINING)
+    training = _in_split(listed, Split.TRAINING)
     # A private job goes on, because this refusal would show that the only such patient is held out.
     if not (training or selection.is_external or selection.counts_empty_targets):
         raise RefusedError(
             Reason.DATASET_EMPTY, "no training case has one of the job's classes", "add labels or classes"
         )
-    held_out = [split for split in (VALIDATION, TEST) if _in_split(members, split)]
-    return Split(
+    held_out = [split for split in (Split.VALIDATION, Split.TEST) if _in_split(members, split)]
+    return JobCases(
         training=[each.kept for each in training],
-        validation=[each.kept for each in _in_split(listed, VALIDATION)],
-        test=[each.kept for each in _in_split(listed, TEST)],
+        validation=[each.kept for each in _in_split(listed, Split.VALIDATION)],
+        test=[each.kept for each in _in_split(listed, Split.TEST)],
         skipped=skipped,
         patients=[each.patient for each in training],
         notices=notices,
         names={split: [(each.case.name, each.patient) for each in _in_split(listed, split)] for split in held_out},
         listed=listed,
-        unclassified={split: [each.kept for each in _in_split(unclassified, split)] for split in SPLITS},
+        unclassified={split: [each.kept for each in _in_split(unclassified, split)] for split in USED_SPLITS},
         set_aside=len(checked.dataset.set_aside),
         skipped_patients=len({each.patient for each in checked.unusable}),
         set_aside_patients=len({each.patient for each in checked.cases if each.case.name in checked.dataset.set_aside}),
     )
 
 
-def preview_splits(checked: CheckedDataset[T]) -> dict[str, str]:
+def preview_splits(checked: CheckedDataset[T]) -> dict[str, Split]:
     """Return the split that `cases_of_job` would give each case, by the case's name. No cohort is reported."""
     splits = checked.dataset.enrolment.preview(_candidates(checked))
-    return {each.case.name: split for each, split in zip(checked.cases, splits, strict=True) if split in SPLITS}
+    return {each.case.name: split for each, split in zip(checked.cases, splits, strict=True) if split.is_used}
 
 
 def used_after(checked: CheckedDataset[T], earlier: EarlierCases) -> list[PlacedCase[T]]:
     """Return the cases that a new job would use if it continued the `earlier` ones, each with its split in that job."""
     splits = checked.dataset.enrolment.predict(_candidates(checked), earlier)
-    return [replace(each, split=split) for each, split in zip(checked.cases, splits, strict=True) if split in SPLITS]
+    return [replace(each, split=split) for each, split in zip(checked.cases, splits, strict=True) if split.is_used]
 
 
 def count_differences(checked: CheckedDataset[T], key: bytes, cohort: Cohort) -> int:
@@ -148,7 +149,7 @@ def count_differences(checked: CheckedDataset[T], key: bytes, cohort: Cohort) ->
 def _candidates(checked: CheckedDataset[T]) -> list[Candidate]:
     declared = checked.dataset.declared()[: len(checked.cases)]
     candidates = [
-        checked_candidate(each.checked, each.patient, each.split, is_listed_for_test=own.split == TEST)
+        checked_candidate(each.checked, each.patient, each.split, is_listed_for_test=own.split == Split.TEST)
         for each, own in zip(checked.cases, declared, strict=True)
     ]
     return [replace(each, drawn_with=checked.drawn_with.get(each.patient)) for each in candidates]
@@ -159,11 +160,11 @@ def _members(checked: CheckedDataset[T]) -> list[Listed[T]]:
     return [
         Listed(dataset.folder, each.case, each.patient, split, each.checked.kept)
         for each, split in zip(checked.cases, dataset.enrolment.place(_candidates(checked)), strict=True)
-        if split in SPLITS and each.checked.kept is not None
+        if split.is_used and each.checked.kept is not None
     ]
 
 
-def _in_split(cases: Sequence[Listed[T]], split: str) -> list[Listed[T]]:
+def _in_split(cases: Sequence[Listed[T]], split: Split) -> list[Listed[T]]:
     return [each for each in cases if each.split == split]
 
 

@@ -62,7 +62,7 @@ def pooled_folder(
     largest = folders[0]
     names = _common_labels(folders)
     cases = [
-        replace(origin.case, name=name, patient=origin.patient, side=origin.split)
+        replace(origin.case, name=name, patient=origin.patient, split=origin.split)
         for name, origin in sorted(origins.items())
     ]
     return Folder(

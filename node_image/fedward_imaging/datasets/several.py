@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.splits.split_names import split_named, split_within
 from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_protocol.datasets.unopened import is_present
+from fedward_protocol.splits import Split
 
 
 def is_described(folder: Path) -> bool:
@@ -19,7 +19,7 @@ def is_described(folder: Path) -> bool:
 
 def is_test_part(folder: Path) -> bool:
     """Return whether a folder is named as the test part of a collection."""
-    return split_named(folder.name) == TEST
+    return split_named(folder.name) == Split.TEST
 
 
 def training_sets(folders: Sequence[Path]) -> list[Path]:

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.job_cases import Listed
 from fedward_imaging.label_check.pictures import MOST_CASES, Section, draw_case
 from fedward_protocol.label_check.findings import CaseFinding
 from fedward_protocol.plan import Plan
+from fedward_protocol.splits import Split
 
 T = TypeVar("T")
 
@@ -56,7 +56,7 @@ def by_patient(pairs: Sequence[tuple[Listed[Any], T]]) -> list[list[T]]:
     Test cases are left out, because they must not influence the researcher's choices, unless the site has no others.
     """
     groups: dict[str, list[T]] = {}
-    for case, value in [pair for pair in pairs if pair[0].split != TEST] or pairs:
+    for case, value in [pair for pair in pairs if pair[0].split != Split.TEST] or pairs:
         groups.setdefault(case.patient, []).append(value)
     return list(groups.values())
 

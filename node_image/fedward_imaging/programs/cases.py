@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from fedward.cases import UNKNOWN, Case, Scan
 from fedward.job_file import Job
-from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job, reported_counts
+from fedward_imaging.datasets.job_cases import JobCases, Listed, cases_of_job, reported_counts
 from fedward_imaging.datasets.job_columns import column_of_cases
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.regions import check_labels, region_codes, undrawn_regions
@@ -71,7 +71,7 @@ def load_cases(job: Job) -> SiteCases:
     return SiteCases(by_split, skipped, set_aside, traits, partial(column_of_cases, listed, selection.data))
 
 
-def _split(root: Path, selection: Selection) -> Split[bool]:
+def _split(root: Path, selection: Selection) -> JobCases[bool]:
     dataset = open_dataset(root, selection)
     if dataset.folder.has_masks:
         check_labels(dataset.folder, selection.data)

@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
-from typing import cast
 
 from fedward.declarations import Declarations, Declared
 from fedward_imaging.cpu import reading_threads
@@ -32,13 +31,13 @@ from fedward_imaging.datasets.opening import (
 )
 from fedward_imaging.datasets.selection import Selection, may_be_private
 from fedward_imaging.io.formats import ending_of
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
 from fedward_protocol.findings import Code
 from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 _HELD_OUT = {
     DESCRIPTION: re.compile(r'"set.?aside"\s*:[\s\[]*"|"test"\s*:\s*\[\s*"[^"./]+"', re.IGNORECASE),
@@ -84,7 +83,7 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
         classes = frozenset(() if is_private else found.case.classes.items())
         case = replace(_declared(found, data), drawn_with=lots.get(found.patient), classes=classes)
         if case.name in copies:
-            case = replace(case, part="unused")
+            case = replace(case, split=Split.UNUSED)
         cases.append(replace(case, refusal=refusals.get(found.case.name)))
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
@@ -172,7 +171,7 @@ def _is_foreign_split(file: Path) -> bool:
         listed = parse_json(read_text(file, Reason.MALFORMED), allows_repeats=True)
     except (RefusedError, JsonError):
         return False
-    names = listed.get("training") if isinstance(listed, dict) else None
+    names = listed.get(Split.TRAINING) if isinstance(listed, dict) else None
     return not isinstance(names, list) or any(isinstance(each, dict | list) for each in names)
 
 
@@ -186,10 +185,11 @@ def _declared(found: DeclaredCase, data: Data) -> Declared:
         name=case.name,
         patient=found.patient,
         has_patient=bool(case.patient) or caseless(found.patient) != caseless(case.name),
-        part=None if found.split is None else cast("Part", found.split or "unused"),
+        split=found.split,
         is_excluded=found.exclusion in exclusions,
         may_have_opted_out=found.may_have_opted_out,
-        is_held_out=found.exclusion is Exclusion.SET_ASIDE or (found.split in ("test", "") and not is_unlabelled_test),
+        is_held_out=found.exclusion is Exclusion.SET_ASIDE
+        or (found.split in (Split.TEST, Split.UNUSED) and not is_unlabelled_test),
         files=case.files,
         aliases=tuple(filter(None, (case.patient, case.table_patient, *case.aliases))),
         scans=case.image_files,

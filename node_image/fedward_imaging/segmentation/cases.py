@@ -18,8 +18,8 @@ from numpy.typing import NDArray
 
 from fedward_autoconfig.footprint import is_tiled, segmentation_footprint, target_spacing
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Folder
-from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job
+from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.job_cases import JobCases, Listed, cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.regions import check_labels, region_codes, region_names, undrawn_regions, used_labels
 from fedward_imaging.datasets.selection import Selection
@@ -34,6 +34,7 @@ from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import HELD_OUT_SPLITS
 
 INSIDE = 1
 UNKNOWN = 2
@@ -62,7 +63,7 @@ def load_cases(
     *,
     is_external: bool = False,
     min_cases: int = 0,
-) -> Split[Item]:
+) -> JobCases[Item]:
     """Check and preprocess the cases of all folders; each folder is divided by itself.
 
     With differential privacy, a training item is a patient: it returns any of the patient's cases.
@@ -82,12 +83,12 @@ def load_cases(
         detail = f"the regions {' and '.join(overlap)} overlap; set training.activation to sigmoid"
         raise RefusedError(Reason.LABEL_CONVENTION, detail)
     is_private = plan.training.differential_privacy is not None
-    return Split(
+    return JobCases(
         [item for split in splits for item in (_by_patient(split) if is_private else split.training)],
         [item for split in splits for item in split.validation],
         sum(split.skipped for split in splits),
         test=[item for split in splits for item in split.test],
-        names={side: [name for split in splits for name in split.names.get(side, ())] for side in (VALIDATION, TEST)},
+        names={held: [name for split in splits for name in split.names.get(held, ())] for held in HELD_OUT_SPLITS},
         listed=[cast("Listed[Item]", each) for split in splits for each in split.listed],
         set_aside=sum(split.set_aside for split in splits),
         skipped_patients=sum(split.skipped_patients for split in splits),
@@ -143,7 +144,7 @@ def drawn_regions(item: Item) -> tuple[str, ...]:
     return item.drawn if isinstance(item, _Case) else ()
 
 
-def unit_traits(cases: Split[Item], plan: Plan) -> tuple[str, ...]:
+def unit_traits(cases: JobCases[Item], plan: Plan) -> tuple[str, ...]:
     """Return the trait that names the unit of distances in the held-out 2D images; nothing if they differ in it.
 
     Volumes are always measured in millimetres. With noisy scores, nothing exact about held-out cases may leave.
@@ -221,7 +222,7 @@ class _Patient:
         return secrets.choice(self.cases).open()
 
 
-def _by_patient(split: Split[_Case]) -> Sequence[Item]:
+def _by_patient(split: JobCases[_Case]) -> Sequence[Item]:
     items: dict[str, list[_Case]] = {}
     for patient, item in zip(split.patients, split.training, strict=True):
         items.setdefault(patient, []).append(item)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Generic, cast
 
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
-from fedward_imaging.datasets.cases import SPLITS, TRAINING, Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.check_cache.encoding import decode, encode
 from fedward_imaging.datasets.check_cache.versions import digest_of
 from fedward_imaging.datasets.job_cases import preview_splits
@@ -29,6 +29,7 @@ from fedward_imaging.training.case_files import Arrays
 from fedward_imaging.training.threads import one_torch_thread
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import USED_SPLITS, Split
 
 _MOVING_SHARE = 0.1
 """The share of the held-out cases for which room is spared, because reading the scans may move them to training."""
@@ -53,7 +54,7 @@ class _Entry(Generic[T]):
     """A case on its way into the cache.
 
     Attributes:
-        split: The split that the case is expected to get; empty if it gets none.
+        split: The split that the case is expected to get.
         key: The case's key in the cache; None if `training.cacheRate` leaves it out.
         spared_cases: The number of cases for which it must leave room in the cache.
         uncached: Its reader and its facts, if the cache had no room for it.
@@ -61,7 +62,7 @@ class _Entry(Generic[T]):
 
     folder: Folder
     case: Case
-    split: str
+    split: Split
     footprint: Footprint
     key: str | None = None
     spared_cases: int = 0
@@ -70,7 +71,7 @@ class _Entry(Generic[T]):
     @property
     def priority(self) -> int:
         """The case's rank, which is lowest for the split that is read most often."""
-        return (*SPLITS, "").index(self.split)
+        return (*USED_SPLITS, Split.UNUSED).index(self.split)
 
 
 def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, Plan], Footprint]) -> list[int]:
@@ -148,7 +149,7 @@ class PreparedCases(Generic[T]):
         """Log the number of cases for which the cache had no room, if there are any."""
         splits = [each.split for each in self._entries if each.uncached]
         if splits:
-            slowed = "training" if TRAINING in splits else "scoring"
+            slowed = "training" if Split.TRAINING in splits else "scoring"
             text = "the cache has no room for %d cases, which slows %s; %s"
             _log.warning(text, len(splits), slowed, self._cache.remedy())
 
@@ -184,7 +185,7 @@ class PreparedCases(Generic[T]):
         Raises:
             RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is preprocessed.
         """
-        entries = self._enter(folder, {case.name: TRAINING for case in folder.cases})
+        entries = self._enter(folder, {case.name: Split.TRAINING for case in folder.cases})
         with one_torch_thread():
             return self._check_all(folder, entries, threads)
 
@@ -193,17 +194,17 @@ class PreparedCases(Generic[T]):
         # A researcher's own code may load several times or in several processes, which would delete each other's files.
         return self._cache.is_lasting and self._plan.model.is_built_in
 
-    def _enter(self, folder: Folder, splits: Mapping[str, str]) -> list[_Entry[T]]:
+    def _enter(self, folder: Folder, splits: Mapping[str, Split]) -> list[_Entry[T]]:
         """Choose the cases to cache from their headers and expected splits, and delete all other cached cases."""
         entries: list[_Entry[T]] = []
         for case in folder.cases:
             footprint = self._footprint(size_of(case, self._channels), self._plan)
-            entries.append(_Entry(folder, case, splits.get(case.name, ""), footprint))
+            entries.append(_Entry(folder, case, splits.get(case.name, Split.UNUSED), footprint))
         count = int(self._plan.training.cache_rate * len(entries))
         chosen = sorted(entries, key=lambda each: each.priority)[:count]
         for entry, key in zip(chosen, self._keys_of(folder, [each.case for each in chosen]), strict=True):
             entry.key = key
-        held_out = [each for each in chosen if each.split != TRAINING]
+        held_out = [each for each in chosen if each.split != Split.TRAINING]
         for entry in held_out:
             entry.spared_cases = math.ceil(_MOVING_SHARE * len(held_out))
         self._entries += entries
@@ -220,7 +221,7 @@ class PreparedCases(Generic[T]):
         """Log a warning if the training cases may exceed the cache. The job goes on, however slowly."""
         chosen = [each for each in entries if each.key is not None]
         # Headers give only an upper bound, because air and empty borders take no room.
-        need = sum(each.footprint.disk for each in chosen if each.split == TRAINING)
+        need = sum(each.footprint.disk for each in chosen if each.split == Split.TRAINING)
         room = self._cache.capacity()
         if need > room:
             text = "%s: the preprocessed training scans need up to %.1f GiB, and the cache holds %.1f GiB; %s"
@@ -272,8 +273,8 @@ class PreparedCases(Generic[T]):
         has_room = True
         for entry in entries:
             expected = entry.split
-            entry.split = splits.get(entry.case.name, "")
-            has_moved = entry.split == TRAINING and expected != TRAINING
+            entry.split = splits.get(entry.case.name, Split.UNUSED)
+            has_moved = entry.split == Split.TRAINING and expected != Split.TRAINING
             if not (has_moved and has_room and entry.uncached):
                 continue
             reader, facts = entry.uncached
@@ -288,7 +289,7 @@ class PreparedCases(Generic[T]):
         folder, case = entry.folder, entry.case
         with one_torch_thread():  # sums depend on the number of threads
             scan = read_case(folder, case, self._channels)
-            is_scored = self._plan.model.is_built_in and entry.split != TRAINING
+            is_scored = self._plan.model.is_built_in and entry.split != Split.TRAINING
             if is_scored and not has_same_voxels(folder, scan, checked):
                 # The trainer restarts the program, which reports the change to the gateway before a score leaves.
                 raise RuntimeError("a held-out case has changed, so the data must be read again")

@@ -23,6 +23,7 @@ from fedward_protocol.datasets.held_out import CohortCounts, is_held_out_intact
 from fedward_protocol.kept_models import list_models
 from fedward_protocol.plan import JobIdentity
 from fedward_protocol.privacy.loss import DEFAULT_DELTA
+from fedward_protocol.splits import Split
 from fedward_protocol.stripped_copies import digests_of_copies
 
 
@@ -48,7 +49,7 @@ def uses_of(state: Path, pseudonym: str, query: NameQuery | None = None) -> dict
             ambiguous.add(record.dataset)
         if people[record.dataset].has_namesake(members):
             namesakes.append(f"{record.job.namespace}/{record.job.name}")
-    trained = {use.record.job.uid for use in uses if use.part == "training"}
+    trained = {use.record.job.uid for use in uses if use.split == Split.TRAINING}
     heirs = [each.job for each in records if each.job.uid not in trained and trained.intersection(each.continues)]
     return {
         "uses": [use.model_dump(mode="json", by_alias=True) for use in uses],
@@ -161,14 +162,14 @@ def counts_of(state: Path, datasets: Collection[str]) -> list[CohortCounts]:
         if not cohort.members:
             continue
         # An unused case without a fingerprint was unreadable, and an inspection does not count it either.
-        readable = [member for member in cohort.members if member.part != "unused" or member.image]
+        readable = [member for member in cohort.members if member.split != Split.UNUSED or member.image]
         counts = CohortCounts(
             job=f"{record.job.namespace}/{record.job.name}",
             uid=record.job.uid,
             patients=len({member.patient for member in readable}),
-            training=cohort.patients("training"),
-            validation=cohort.patients("validation"),
-            test=cohort.patients("test"),
+            training=cohort.patients(Split.TRAINING),
+            validation=cohort.patients(Split.VALIDATION),
+            test=cohort.patients(Split.TEST),
             is_intact=is_held_out_intact(cohort),
             fixed_at=record.fixed_at.timestamp(),
         )

@@ -20,6 +20,7 @@ from fedward_protocol.datasets.erasure import Selection
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 _log = logging.getLogger(__name__)
 
@@ -158,14 +159,16 @@ class CohortKeeper:
         if not cohort.changes.missing:
             return
         newly_altered = set(cohort.altered).difference(self._folder.read_fixed().altered)
-        if any(member.part == "test" and member.case in newly_altered for member in cohort.members):
+        if any(member.split == Split.TEST and member.case in newly_altered for member in cohort.members):
             for copy in stored_tests(self._state):
                 copy.erase()
 
     def _erase_outdated_validations(self, cohort: Cohort) -> None:
         """Erase the stored validations if their cases have changed, because the hub would take them for new ones."""
         before = self._folder.read_fixed()
-        if cohort.has_corrections_since(before, "validation") or cohort.has_other_cases_than(before, "validation"):
+        if cohort.has_corrections_since(before, Split.VALIDATION) or cohort.has_other_cases_than(
+            before, Split.VALIDATION
+        ):
             for copy in stored_validations(self._state):
                 copy.erase()
 

@@ -15,6 +15,7 @@ from fedward_protocol.datasets.erasure import LABEL_FILES, LABEL_FOLDER, Content
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import CASES
+from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -34,9 +35,9 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
         yield from _matching(state, Content.FEATURES, "*/alone/program/features.db*")
         yield from _matching(state, Content.FINGERPRINTS, f"**/program/{FILE_DIGESTS}*")
     # These messages have not passed the gateway yet, so a cell of a histogram can be one case.
-    if "test" in selection.parts:
+    if Split.TEST in selection.splits:
         yield from stored_tests(state)
-    if "validation" in selection.parts:
+    if Split.VALIDATION in selection.splits:
         yield from stored_validations(state)
 
 

@@ -6,13 +6,14 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from fedward_autoconfig.small_sites import SiteSize, Split, chance_of_scores, chances_of_regions
+from fedward_autoconfig.small_sites import SiteSize, chance_of_scores, chances_of_regions
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.typed_dicts import SiteOutlookDict
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan, secure_quorum
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 _CERTAIN = 0.999
@@ -73,9 +74,9 @@ class Outlook:
         for name in self._plan.sites:
             row = SiteOutlookDict(
                 site=name,
-                training=str(self.answer(name, "training")),
-                validation=str(self.answer(name, "validation")),
-                test=str(self.answer(name, "test")),
+                training=str(self.answer(name, Split.TRAINING)),
+                validation=str(self.answer(name, Split.VALIDATION)),
+                test=str(self.answer(name, Split.TEST)),
             )
             if name in self._sites and self._sites[name].counted is None:
                 row["caveat"] = _ASSUMPTION
@@ -86,12 +87,12 @@ class Outlook:
         """Return the warnings about sites that cannot train or will withhold scores, the gravest first."""
         if not self._is_limited:
             return []
-        return [*self._warn_of_training(), *self._warn_of_scores("test"), *self._warn_of_scores("validation")]
+        return [*self._warn_of_training(), *self._warn_of_scores(Split.TEST), *self._warn_of_scores(Split.VALIDATION)]
 
     def missed_quorum(self) -> Advice | None:
         """Return cause and remedy if the sites that are too small to train leave the job without its quorum."""
         plan = self._plan
-        unable = self._negative("training") if self._is_limited else {}
+        unable = self._negative(Split.TRAINING) if self._is_limited else {}
         able = len(plan.training_sites) - len(unable)
         if not unable or able >= plan.rounds.quorum:
             return None
@@ -124,16 +125,16 @@ class Outlook:
             if site.earlier:
                 return Answer("unlikely", "keeps its earlier split")
             return Answer("no", self._describe_lack(name, split))
-        if split == "training":
+        if split == Split.TRAINING:
             return Answer("probably" if site.earlier else "yes")
         return self._answer_by_labels(site, split, size)
 
     def _uses(self, name: str, split: Split) -> bool:
-        if split == "test":
+        if split == Split.TEST:
             return name in self._plan.test_sites
         if self._plan.is_external(name):
             return False
-        if split == "training" or self._plan.data.validation_fraction:
+        if split == Split.TRAINING or self._plan.data.validation_fraction:
             return True
         return name in self._sites and self.sizes(name).validation > 0  # the dataset declares them
 
@@ -145,12 +146,12 @@ class Outlook:
         drawn = SiteSize(site.patients, site.min_cases).sizes(data)
         if site.sizes(data) == drawn:
             # Whether that many suffice for a classifier depends on their classes.
-            is_lower_bound = data.has_classes and split != "training"
+            is_lower_bound = data.has_classes and split != Split.TRAINING
             return describe_lack(site.count_lacking(split, data), is_lower_bound=is_lower_bound)
         # The split does not follow from the fractions, so further patients may not reach the group that lacks them.
         sizes = site.sizes(data)
         if sizes.training < site.smallest_group:
-            split = "training"
+            split = Split.TRAINING
         elif data.has_classes and data.fits_split and not getattr(sizes, split):
             return _FEW_OF_A_CLASS
         return f"its {split} split {describe_lack(site.smallest_group - getattr(sizes, split))}"
@@ -180,7 +181,7 @@ class Outlook:
     def _warn_of_training(self) -> Iterator[Advice]:
         if missed := self.missed_quorum():
             yield missed
-        elif unable := self._negative("training"):
+        elif unable := self._negative(Split.TRAINING):
             statement = f"{self._cannot_train(unable)}, so only the other sites take part"
             yield Advice(statement, self._remedy_for_training(unable, f"remove {listed(unable)} from the job"))
 
@@ -216,7 +217,7 @@ class Outlook:
 
     def _consequence(self, split: Split) -> str:
         plan = self._plan
-        if split == "test" or not plan.rounds.count:
+        if split == Split.TEST or not plan.rounds.count:
             return f"the job ends without a {split} result"
         if len(plan.training.penalties or ()) > 1 and plan.data.positive_shares:
             return "the final model has the middle one of training.penalties"
@@ -231,7 +232,7 @@ class Outlook:
             return "ask for more patients"
         if all(self._sites[name].earlier for name in affected):
             return f"train without model.initial and with a larger {split} split, or add a site"
-        if split == "validation":
+        if split == Split.VALIDATION:
             return "raise data.validationFraction"
         enlarge = "lower data.fold.count" if self._plan.data.fold else "raise data.testFraction"
         return f"{enlarge}, or test all patients of a site with evaluation.externalSites"

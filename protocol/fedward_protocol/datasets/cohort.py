@@ -13,12 +13,13 @@ import hmac
 import unicodedata
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Literal
+from typing import Annotated
 
-from pydantic import AwareDatetime, Field, TypeAdapter
+from pydantic import AfterValidator, AwareDatetime, Field, PlainSerializer, TypeAdapter
 
 from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Frozen, JobIdentity
+from fedward_protocol.splits import Split
 
 KEY_FILE = "cohort-key"
 """The name of the site's key, beside a trainer's job token."""
@@ -28,12 +29,19 @@ MOST_NBYTES = 64 << 20
 _VERSION = 1
 """Raise this only for a change that a reader cannot ignore. A reader refuses a higher number."""
 
-Part = Literal["training", "validation", "test", "unused"]
-"""A case's split in a cohort. An unused case existed at the start, but was unreadable, a duplicate, or left out."""
-USED_PARTS: tuple[Part, ...] = ("training", "validation", "test")
 
 Pseudonym = Annotated[str, Field(pattern=r"^([0-9a-f]{16})?$")]
 Count = Annotated[int, Field(ge=0, le=100_000_000)]
+
+
+def _decided(split: Split) -> Split:
+    if split is Split.UNDECIDED:
+        raise ValueError("a cohort fixes the split of each case")
+    return split
+
+
+FixedSplit = Annotated[Split, AfterValidator(_decided), PlainSerializer(str), Field(alias="part")]
+"""A case's split in a cohort, which is stored as "part". An unused case existed when the job began."""
 
 
 def pseudonym(key: bytes, name: str) -> str:
@@ -77,7 +85,7 @@ class Member:
 
     case: Pseudonym
     patient: Pseudonym
-    part: Part
+    split: FixedSplit
     image: Pseudonym = ""
     label: Pseudonym = ""
     has_left: bool = False
@@ -144,19 +152,19 @@ class Cohort:
         return _COHORT.validate_json(text)
 
     def to_json(self) -> bytes:
-        return _COHORT.dump_json(replace(self, version=_VERSION), exclude_defaults=True)
+        return _COHORT.dump_json(replace(self, version=_VERSION), exclude_defaults=True, by_alias=True)
 
     def digest(self) -> str:
         """Return the SHA-256 of the key's ID and the members. It changes when a patient opts out."""
         # Audit logs record this digest, so it covers neither the format's number nor fields that were added later.
         covered = Cohort(self.key, self.members).without_other_names()
-        return hashlib.sha256(_COHORT.dump_json(covered, exclude_defaults=True)).hexdigest()
+        return hashlib.sha256(_COHORT.dump_json(covered, exclude_defaults=True, by_alias=True)).hexdigest()
 
-    def cases(self, part: Part) -> int:
-        return sum(member.part == part and not member.has_left for member in self.members)
+    def cases(self, split: Split) -> int:
+        return sum(member.split == split and not member.has_left for member in self.members)
 
-    def patients(self, part: Part) -> int:
-        return len({member.patient for member in self.members if member.part == part and not member.has_left})
+    def patients(self, split: Split) -> int:
+        return len({member.patient for member in self.members if member.split == split and not member.has_left})
 
     def patients_who_left(self) -> int:
         return len(self.departed())
@@ -179,7 +187,7 @@ class Cohort:
     def without_other_names(self) -> Cohort:
         """Return the cohort with only the fields that every stored one has: no other names or sealed contents."""
         members = (
-            Member(member.case, member.patient, member.part, member.image, member.label, member.has_left)
+            Member(member.case, member.patient, member.split, member.image, member.label, member.has_left)
             for member in self.members
         )
         return replace(self, members=tuple(members))
@@ -210,23 +218,23 @@ class Cohort:
         members = (replace(then, has_left=now.has_left, latest=now.latest if then.image else "") for then, now in pairs)
         return replace(found, members=tuple(members)).without_fingerprints(found.departed())
 
-    def has_corrections_since(self, before: Cohort, part: Part) -> bool:
+    def has_corrections_since(self, before: Cohort, split: Split) -> bool:
         """Return whether a case of a split has other scans or labels than when `before` was reported."""
         for now, then in zip(self.members, before.members, strict=False):
             is_known = now.last_content and then.last_content
-            if now.part == part and is_known and now.last_content != then.last_content:
+            if now.split == split and is_known and now.last_content != then.last_content:
                 return True
         return False
 
-    def has_other_cases_than(self, before: Cohort, part: Part) -> bool:
+    def has_other_cases_than(self, before: Cohort, split: Split) -> bool:
         """Return whether a case of a split has left, gone missing or returned since `before` was reported.
 
         A first correction counts too, which is all that a cohort without sealed contents shows.
         """
-        return bool(before.members) and self._intact_cases(part) != before._intact_cases(part)
+        return bool(before.members) and self._intact_cases(split) != before._intact_cases(split)
 
-    def _intact_cases(self, part: Part) -> set[str]:
-        present = {member.case for member in self.members if member.part == part and not member.has_left}
+    def _intact_cases(self, split: Split) -> set[str]:
+        present = {member.case for member in self.members if member.split == split and not member.has_left}
         return present.difference(self.altered)
 
     def notes(self) -> Iterator[str]:
@@ -272,6 +280,6 @@ class PatientUse(Frozen):
     """A patient's split and number of cases in one job's cohort, and whether they have opted out since."""
 
     record: CohortRecord
-    part: Part
+    split: FixedSplit
     cases: int
     has_left: bool

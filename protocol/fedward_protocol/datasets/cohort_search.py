@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from fedward_protocol.datasets.cohort import Member
 from fedward_protocol.datasets.cohort_names import NameQuery
+from fedward_protocol.splits import Split
 
 _Entry = tuple[str, str]
 """The pseudonyms of a case and of its patient."""
@@ -43,7 +44,9 @@ class Person:
     def has_namesake(self, members: Sequence[Member]) -> bool:
         """Return whether one cohort uses a case that is named like one of this person's, but under another patient."""
         own = self.among(members)
-        return any(each.case in self.cases and each.patient not in own and each.part != "unused" for each in members)
+        return any(
+            each.case in self.cases and each.patient not in own and each.split != Split.UNUSED for each in members
+        )
 
     def marks(self, members: Sequence[Member], query: NameQuery) -> set[str]:
         """Return the pseudonyms whose data to erase from the files of a job, which may have no cohort."""

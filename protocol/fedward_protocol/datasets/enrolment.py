@@ -13,20 +13,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_protocol.datasets.cohort import (
-    MOST_NBYTES,
-    USED_PARTS,
-    Changes,
-    Cohort,
-    Member,
-    Part,
-    key_id,
-    pseudonym,
-    sealed,
-)
+from fedward_protocol.datasets.cohort import MOST_NBYTES, Changes, Cohort, Member, key_id, pseudonym, sealed
 from fedward_protocol.datasets.cohort_names import NameQuery, other_names
 from fedward_protocol.datasets.cohort_search import CohortIndex
-from fedward_protocol.datasets.held_out import HELD_OUT_PARTS, parts_in_study
+from fedward_protocol.datasets.held_out import splits_in_study
 from fedward_protocol.datasets.name_index import Named, plain_path
 from fedward_protocol.datasets.opt_out_matching import LineMatch, Matches, match_lines, without_ending
 from fedward_protocol.datasets.opt_outs import Line, names_in_line, read_opt_outs
@@ -34,6 +24,7 @@ from fedward_protocol.datasets.pools import is_pool, unpooled_name
 from fedward_protocol.datasets.seen_patients import earlier_uses, inflates_score, uses_of_near_duplicates
 from fedward_protocol.files import write_file
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import HELD_OUT_SPLITS, USED_SPLITS, Split
 
 VARIABLE = "FEDWARD_COHORTS"
 """Environment variable with the paths of cohort folders, separated as in PATH."""
@@ -130,7 +121,7 @@ class Candidate:
 
     name: str
     patient: str
-    part: Part
+    split: Split
     is_usable: bool = True
     image: str = ""
     label: str = ""
@@ -224,7 +215,7 @@ class Enrolment:
     def are_used(self, candidates: Sequence[Candidate]) -> list[bool]:
         """Return for each case whether the fixed cohort has it in training, validation or test."""
         matched = self._match(self._fixed().members, candidates)
-        return [member is not None and member.part in USED_PARTS for member in matched]
+        return [member is not None and member.split in USED_SPLITS for member in matched]
 
     def count_members(self, candidates: Iterable[Candidate]) -> int:
         """Return how many of these cases the fixed cohort has under the same names for case and patient."""
@@ -237,7 +228,7 @@ class Enrolment:
         listed = listed_patients(self._root, self._key, self._fixed().members, lines)
         return [line for line in lines if not listed[line]]
 
-    def place(self, candidates: Sequence[Candidate], matches: Matches | None = None) -> list[Part]:
+    def place(self, candidates: Sequence[Candidate], matches: Matches | None = None) -> list[Split]:
         """Return each case's split (training, validation, test or unused), and report the cohort to the trainer agent.
 
         The opt-outs are matched with the candidates' names, unless the caller passes the `matches`.
@@ -253,18 +244,18 @@ class Enrolment:
             self._draft += self._new_members(self._in_study(candidates, cohort.study), cohort.earlier, _log.warning)
             members = tuple(self._draft)
         matched = self._match(members, candidates)
-        parts = self._parts(candidates, matched, members)
-        changes = self._changes(candidates, matched, parts, members)
-        found = Cohort(key_id(self._key), self._with_latest(candidates, matched, parts, members), changes)
-        found = replace(found, altered=self._altered(candidates, matched, parts, members))
+        splits = self._parts(candidates, matched, members)
+        changes = self._changes(candidates, matched, splits, members)
+        found = Cohort(key_id(self._key), self._with_latest(candidates, matched, splits, members), changes)
+        found = replace(found, altered=self._altered(candidates, matched, splits, members))
         for note in found.notes():
             _log.warning("%s", note)
         for objection in Matches(self._unsettled(members)).objections():
             _log.warning("%s. %s", objection.message, objection.remedy)
         self._report(found)
-        return parts
+        return splits
 
-    def preview(self, candidates: Sequence[Candidate]) -> list[Part]:
+    def preview(self, candidates: Sequence[Candidate]) -> list[Split]:
         """Return the splits that `place` would give in this job. Nothing is reported."""
         cohort = self._fixed()
         members = cohort.members
@@ -272,7 +263,7 @@ class Enrolment:
             members = tuple(self._new_members(self._in_study(candidates, cohort.study), cohort.earlier, _log.debug))
         return self._parts(candidates, self._match(members, candidates), members)
 
-    def predict(self, candidates: Sequence[Candidate], earlier: EarlierCases) -> list[Part]:
+    def predict(self, candidates: Sequence[Candidate], earlier: EarlierCases) -> list[Split]:
         """Return the splits that `place` would give in a new job that continues others. Nothing is reported."""
         trial = Enrolment(self._root, has_test=self._has_test, is_external=self._is_external, matches=self.matches)
         trial._is_fold = self._is_fold
@@ -292,25 +283,27 @@ class Enrolment:
         matched = trial._match(cohort.members, candidates)
         usable = [(case, member) for case, member in zip(candidates, matched, strict=True) if case.is_usable]
         known = [(case, member) for case, member in usable if member is not None and not member.has_left]
-        used = [(case, member) for case, member in known if member.part in USED_PARTS]
-        intact = {each for each in cohort.members if each.part in USED_PARTS and not each.has_left}
+        used = [(case, member) for case, member in known if member.split in USED_SPLITS]
+        intact = {each for each in cohort.members if each.split in USED_SPLITS and not each.has_left}
         intact = {each for each in intact if each.case not in cohort.altered}
         differing = intact - {member for case, member in used if not trial._changed_contents(case, member)}
         # Only a case that has been read has a fingerprint.
-        differing |= {member for _, member in known if member.part == "unused" and not member.image}
+        differing |= {member for _, member in known if member.split == Split.UNUSED and not member.image}
         # Patients may get other names, as long as the same cases belong together.
         patients = {(member.patient, case.patient) for case, member in used}
         earlier, later = Counter(then for then, _ in patients), Counter(now for _, now in patients)
         differing |= {member for case, member in used if earlier[member.patient] > 1 or later[case.patient] > 1}
         added = sum(member is None for _, member in usable) - cohort.changes.waiting
-        moved = sum(case.is_held_out and case.part != member.part for case, member in used) - cohort.changes.other_split
+        moved = (
+            sum(case.is_held_out and case.split != member.split for case, member in used) - cohort.changes.other_split
+        )
         return max(len(differing), moved) + max(added, 0)
 
     def _in_study(self, candidates: Sequence[Candidate], study: Sequence[Member]) -> Sequence[Candidate]:
         if not study:
             return candidates
-        parts = parts_in_study(candidates, study, self._key, is_external=self._is_external)
-        return [replace(case, part=part) for case, part in zip(candidates, parts, strict=True)]
+        splits = splits_in_study(candidates, study, self._key, is_external=self._is_external)
+        return [replace(case, split=split) for case, split in zip(candidates, splits, strict=True)]
 
     def _report(self, found: Cohort) -> None:
         if self._folder is not None and os.environ.get("RANK", "0") == "0":
@@ -401,11 +394,11 @@ class Enrolment:
         uses = earlier_uses([*members, *former], [*earlier, *self._draft])
         if self._is_external:
             lots = self._lots(candidates).values()
-            seen = {patient for patient, use in uses.items() if inflates_score(use, "test")}
+            seen = {patient for patient, use in uses.items() if inflates_score(use, Split.TEST)}
             return self._without_seen(members, seen.union(*(lot for lot in lots if lot & seen)), candidates, say)
 
         listed = {self._pseudonym(each.patient) for each in candidates if each.is_listed_for_test}
-        if trained := listed & _patients_in(uses, "training"):
+        if trained := listed & _patients_in(uses, Split.TRAINING):
             # The hospital keeps them from training, and the model has seen them.
             say(f"{len(trained)} listed test patients are left out, because they trained an earlier model")
             members = _leave_out(members, trained)
@@ -416,12 +409,12 @@ class Enrolment:
             members = _without_later_visits(members, earlier, listed)
         elif _has_only_tested(earlier):
             # A former external site joins the training, and has no other patients.
-            uses = {patient: use for patient, use in uses.items() if use != "test"}
-        elif tested := _patients_in(uses, "test"):
+            uses = {patient: use for patient, use in uses.items() if use != Split.TEST}
+        elif tested := _patients_in(uses, Split.TEST):
             say(f"{len(tested)} test patients of model.initial are left out, and stay fit for a test")
 
         members = self._with_near_duplicates(members, uses, candidates)
-        members = [replace(member, part=self._part_after(member, uses.get(member.patient))) for member in members]
+        members = [replace(member, split=self._split_after(member, uses.get(member.patient))) for member in members]
         return self._without_seen(members, set(), candidates, say)
 
     def _without_seen(
@@ -429,12 +422,12 @@ class Enrolment:
     ) -> list[Member]:
         """Leave out the scored cases of these `patients`, and those that a local run has listed as seen."""
         listed = self._folder.read_seen() if self._folder else set()
-        scored = (member for member in members if member.part in HELD_OUT_PARTS)
+        scored = (member for member in members if member.split in HELD_OUT_SPLITS)
         seen = {member.case for member in scored if member.patient in patients or member.case in listed}
         if seen:
             names = ", ".join(each.name for each in candidates if self._pseudonym(each.name) in seen)
             say(f"{len(seen)} cases are not scored, because the model has seen their patients or scans: {names}")
-        return [replace(member, part="unused") if member.case in seen else member for member in members]
+        return [replace(member, split=Split.UNUSED) if member.case in seen else member for member in members]
 
     def _lots(self, candidates: Sequence[Candidate]) -> dict[str, set[str]]:
         """Return the pseudonyms of the patients in each lot."""
@@ -460,7 +453,7 @@ class Enrolment:
         return joining
 
     def _with_near_duplicates(
-        self, members: Sequence[Member], uses: Mapping[str, Part], candidates: Sequence[Candidate]
+        self, members: Sequence[Member], uses: Mapping[str, Split], candidates: Sequence[Candidate]
     ) -> list[Member]:
         """Give each new patient the split that their near-duplicates had in the earlier jobs."""
         groups = self._lots(candidates)
@@ -472,25 +465,25 @@ class Enrolment:
             if case.is_held_out:
                 held_out.add(self._pseudonym(case.patient))
         of_group = uses_of_near_duplicates(uses, groups.values())
-        tested = _patients_in(uses, "test")
+        tested = _patients_in(uses, Split.TEST)
         resembling_test = set().union(*(group for group in groups.values() if group & tested))
 
-        def part_of(member: Member) -> Part:
+        def split_of(member: Member) -> Split:
             use = of_group.get(member.patient)
-            if use is None or member.part == "unused":
-                return member.part
+            if use is None or member.split == Split.UNUSED:
+                return member.split
             if member.patient in uses:
                 # The patient's own earlier split decides.
-                return member.part
+                return member.split
             if member.patient in resembling_test and member.patient not in listed:
                 # Training or validation would spoil the earlier test, which takes no new patient.
-                return "unused"
+                return Split.UNUSED
             if member.patient in listed or member.patient in held_out:
                 # The hospital's split outranks a resemblance.
-                return member.part
+                return member.split
             return use
 
-        return [replace(member, part=part_of(member)) for member in members]
+        return [replace(member, split=split_of(member)) for member in members]
 
     def _searchable_members(self, candidates: Sequence[Candidate]) -> list[Member]:
         """Return a member for each case, with its other names if the cohort is going to be stored."""
@@ -505,7 +498,7 @@ class Enrolment:
         return Member(
             case=self._pseudonym(case.name),
             patient=self._pseudonym(case.patient),
-            part=case.part,
+            split=case.split,
             image=self._pseudonym(case.image),
             label=self._label_fingerprint(case),
             content=self._sealed_content(case),
@@ -519,13 +512,13 @@ class Enrolment:
         self,
         candidates: Sequence[Candidate],
         matched: Sequence[Member | None],
-        parts: Sequence[Part],
+        splits: Sequence[Split],
         members: Sequence[Member],
     ) -> tuple[Member, ...]:
         """Return the members with the contents that their cases have now. A missing case keeps its last one."""
-        for case, member, part in zip(candidates, matched, parts, strict=True):
+        for case, member, split in zip(candidates, matched, splits, strict=True):
             # A member without a fingerprint has been erased, and must not get a new one.
-            if member is not None and member.image and part != "unused":
+            if member is not None and member.image and split != Split.UNUSED:
                 content = self._sealed_content(case)
                 self._latest[member.case, member.image] = "" if content == member.content else content
         return tuple(
@@ -536,46 +529,46 @@ class Enrolment:
         """Return a keyed hash of a case's label and name, so that two cases of the same class get different hashes."""
         return self._pseudonym(case.label and f"{case.name}\0{case.label}")
 
-    def _part_after(self, member: Member, earlier: Part | None) -> Part:
+    def _split_after(self, member: Member, earlier: Split | None) -> Split:
         """Return a member's split in a continued job, given the split that its patient had in the `earlier` jobs."""
-        if earlier is None or member.part == "unused":
-            return member.part
-        if earlier != "test":
+        if earlier is None or member.split == Split.UNUSED:
+            return member.split
+        if earlier != Split.TEST:
             return earlier
         if not self._has_test:
             # The patient stays fit for the test of a later job.
-            return "unused"
-        if self._is_fold and member.part != "test":
+            return Split.UNUSED
+        if self._is_fold and member.split != Split.TEST:
             # Another fold tests this patient.
-            return "unused"
-        return "test"
+            return Split.UNUSED
+        return Split.TEST
 
     def _parts(
         self, candidates: Sequence[Candidate], matched: Sequence[Member | None], members: Sequence[Member]
-    ) -> list[Part]:
+    ) -> list[Split]:
         pairs = list(zip(candidates, matched, strict=True))
-        trained_patients = {each.patient for each, member in pairs if member and member.part == "training"}
+        trained_patients = {each.patient for each, member in pairs if member and member.split == Split.TRAINING}
         owners = {member.image: member.patient for member in members if member.image}
         excluded = self.matches.excluded
 
-        def part_of(case: Candidate, member: Member | None) -> Part:
+        def split_of(case: Candidate, member: Member | None) -> Split:
             if member is None:
                 # The case was added after the cohort was fixed.
-                return "unused"
+                return Split.UNUSED
             if member.has_left or case.patient in excluded:
-                return "unused"
+                return Split.UNUSED
             if not case.is_usable:
-                return "unused"
-            if member.part != "training" and case.patient in trained_patients:
+                return Split.UNUSED
+            if member.split != Split.TRAINING and case.patient in trained_patients:
                 # Since the start, the dataset has joined this patient with one who trains.
-                return "unused"
+                return Split.UNUSED
             image = self._pseudonym(case.image)
             if image != member.image and owners.get(image, member.patient) != member.patient:
                 # The name now stands for the scan of another patient, who may be in another split.
-                return "unused"
-            return member.part
+                return Split.UNUSED
+            return member.split
 
-        return [part_of(case, member) for case, member in pairs]
+        return [split_of(case, member) for case, member in pairs]
 
     def _changed_contents(self, case: Candidate, member: Member) -> list[str]:
         """Return which of a case's "scans" and "labels" differ from those at the job's start."""
@@ -600,13 +593,13 @@ class Enrolment:
         self,
         candidates: Sequence[Candidate],
         matched: Sequence[Member | None],
-        parts: Sequence[Part],
+        splits: Sequence[Split],
         members: Sequence[Member],
     ) -> tuple[str, ...]:
         """Return the pseudonyms of the cohort's cases that are missing, or have other scans or labels."""
-        altered = {member for member in members if member.part in USED_PARTS and not member.has_left}
-        for case, member, part in zip(candidates, matched, parts, strict=True):
-            if member is not None and part != "unused" and not self._changed_contents(case, member):
+        altered = {member for member in members if member.split in USED_SPLITS and not member.has_left}
+        for case, member, split in zip(candidates, matched, splits, strict=True):
+            if member is not None and split != Split.UNUSED and not self._changed_contents(case, member):
                 altered.discard(member)
         return tuple(sorted(member.case for member in altered))
 
@@ -614,20 +607,20 @@ class Enrolment:
         self,
         candidates: Sequence[Candidate],
         matched: Sequence[Member | None],
-        parts: Sequence[Part],
+        splits: Sequence[Split],
         members: Sequence[Member],
     ) -> Changes:
         counts: Counter[str] = Counter()
-        for case, member, part, is_out in zip(candidates, matched, parts, self._excluded(candidates), strict=True):
+        for case, member, split, is_out in zip(candidates, matched, splits, self._excluded(candidates), strict=True):
             counts["waiting"] += member is None and not is_out
-            if member is None or part == "unused":
+            if member is None or split == Split.UNUSED:
                 continue
             counts["used"] += 1
-            counts["split"] += case.is_held_out and part != case.part
+            counts["split"] += case.is_held_out and split != case.split
             for what in self._changed_contents(case, member):
                 _log.warning("case %s has other %s than at the job's start", case.name, what)
                 counts[what] += 1
-        expected = sum(member.part in USED_PARTS and not member.has_left for member in members)
+        expected = sum(member.split in USED_SPLITS and not member.has_left for member in members)
         return Changes(
             waiting=counts["waiting"],
             missing=expected - counts["used"],
@@ -658,50 +651,50 @@ def listed_patients(root: Path, key: bytes, members: Sequence[Member], lines: Se
 def _has_only_tested(earlier: Sequence[Member]) -> bool:
     """Return whether the earlier jobs have used this dataset, or else this site, for nothing but an external test."""
     of_dataset = [each for each in earlier if each.case] or earlier
-    return all(each.part in ("test", "unused") for each in of_dataset)
+    return all(each.split in (Split.TEST, Split.UNUSED) for each in of_dataset)
 
 
-def _patients_in(uses: Mapping[str, Part], part: Part) -> set[str]:
-    return {patient for patient, use in uses.items() if use == part}
+def _patients_in(uses: Mapping[str, Split], split: Split) -> set[str]:
+    return {patient for patient, use in uses.items() if use == split}
 
 
 def _leave_out(members: Sequence[Member], patients: set[str]) -> list[Member]:
-    return [replace(each, part="unused") if each.patient in patients else each for each in members]
+    return [replace(each, split=Split.UNUSED) if each.patient in patients else each for each in members]
 
 
-def _within_earlier_test(members: Sequence[Member], uses: Mapping[str, Part], listed: set[str]) -> list[Member]:
+def _within_earlier_test(members: Sequence[Member], uses: Mapping[str, Split], listed: set[str]) -> list[Member]:
     """Keep new patients out of the test if the site has an earlier one, unless the hospital has `listed` them.
 
     Their labels may be predictions of the earlier model, and both models must be scored on the same patients.
     """
-    if not _patients_in(uses, "test"):
+    if not _patients_in(uses, Split.TEST):
         return list(members)
 
-    def part_of(member: Member) -> Part:
+    def split_of(member: Member) -> Split:
         if member.patient in uses or member.patient in listed:
-            return member.part
-        if member.part == "test":
-            return "training"
-        return member.part
+            return member.split
+        if member.split == Split.TEST:
+            return Split.TRAINING
+        return member.split
 
-    return [replace(member, part=part_of(member)) for member in members]
+    return [replace(member, split=split_of(member)) for member in members]
 
 
 def _without_later_visits(members: Sequence[Member], earlier: Sequence[Member], listed: set[str]) -> list[Member]:
     """Leave out the cases that a test patient has gained since the earlier jobs, unless the patient is `listed`."""
-    tested = [each for each in earlier if each.part == "test"]
+    tested = [each for each in earlier if each.split == Split.TEST]
     names = {each.case for each in tested if each.case}
     scans = {each.image for each in tested if each.image}
     known_cases = {each for each in members if each.case in names or each.image in scans}
-    test_patients = _patients_in(earlier_uses(members, earlier), "test")
+    test_patients = _patients_in(earlier_uses(members, earlier), Split.TEST)
     returning = test_patients & {each.patient for each in known_cases}
 
-    def part_of(member: Member) -> Part:
+    def split_of(member: Member) -> Split:
         if member in known_cases or member.patient in listed:
-            return member.part
+            return member.split
         if member.patient in returning:
             # Both models must be scored on the same cases.
-            return "unused"
-        return member.part
+            return Split.UNUSED
+        return member.split
 
-    return [replace(member, part=part_of(member)) for member in members]
+    return [replace(member, split=split_of(member)) for member in members]

@@ -15,6 +15,7 @@ from pydantic import JsonValue
 
 from fedward_protocol.datasets.cohort import Cohort, pseudonym
 from fedward_protocol.kept_models import LABELS, LABELS_PAGE
+from fedward_protocol.splits import Split
 from fedward_protocol.spreadsheets import copied_csv
 
 LABEL_FILES = (LABELS_PAGE, LABELS)
@@ -82,7 +83,7 @@ class Selection:
 
     Attributes:
         patients: the pseudonyms of the selected patients who are in the cohort.
-        parts: the splits in which the job has used these patients.
+        splits: the splits in which the job has used these patients.
     """
 
     def __init__(
@@ -90,13 +91,13 @@ class Selection:
     ) -> None:
         self.patients = cohort.patients_with(pseudonyms)
         own = [member for member in cohort.members if member.patient in self.patients]
-        self.parts = {member.part for member in own}
+        self.splits = {member.split for member in own}
         self._key = key
         self._cases = {member.case for member in own}
         self._pseudonyms = {*pseudonyms, *self.patients, *self._cases}
         self._all_cases = {member.case for member in cohort.members}
         self._all_patients = {member.patient for member in cohort.members}
-        self._has_strangers = suspects_strangers and not self.parts.isdisjoint(("validation", "test"))
+        self._has_strangers = suspects_strangers and not self.splits.isdisjoint((Split.VALIDATION, Split.TEST))
 
     def has_name(self, name: str) -> bool:
         """Return whether a selected patient, or one of their cases, has this name."""

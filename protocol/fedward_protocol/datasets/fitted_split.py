@@ -6,11 +6,11 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.patient_split import rank_for_test
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.split_sizes import SplitSizes, fit_sizes
 from fedward_protocol.plan.data import Data
+from fedward_protocol.splits import Split
 
 ClassifiedCases = Iterable[tuple[str, Mapping[str, str]]]
 """For each case, its patient and its class by target."""
@@ -22,39 +22,41 @@ class DrawnPatient:
 
     name: str
     group: str
-    split: str
+    split: Split
 
 
 def fit_split(
-    patients: Iterable[DrawnPatient], declared: Collection[object], data: Data, min_cases: int, seed: int
-) -> dict[str, Part]:
+    patients: Iterable[DrawnPatient], declared: Collection[Split], data: Data, min_cases: int, seed: int
+) -> dict[str, Split]:
     """Return the new split of each group that has to move, so that the splits get the sizes of `fit_sizes`.
 
     Args:
         patients: The patients as they were drawn. Repeated entries count once.
-        declared: The names of the splits that the dataset declares. Their patients stay held out.
+        declared: The splits that the dataset declares. Their patients stay held out.
         data: The `data` section of the job.
         min_cases: The `minCases` of the hospital's policy.
         seed: The seed of the split.
     """
     distinct = set(patients)
-    training = Counter(each.group for each in distinct if each.split == "training")
-    validation = Counter(each.group for each in distinct if each.split == "validation")
-    test = Counter(each.group for each in distinct if each.split == "test")
+    training = Counter(each.group for each in distinct if each.split == Split.TRAINING)
+    validation = Counter(each.group for each in distinct if each.split == Split.VALIDATION)
+    test = Counter(each.group for each in distinct if each.split == Split.TEST)
     drawn = SplitSizes(training.total(), validation.total(), test.total())
-    fitted = fit_sizes(drawn, data, min_cases, keeps_validation="validation" in declared, keeps_test="test" in declared)
+    fitted = fit_sizes(
+        drawn, data, min_cases, keeps_validation=Split.VALIDATION in declared, keeps_test=Split.TEST in declared
+    )
 
-    moves: dict[str, Part] = {}
+    moves: dict[str, Split] = {}
     if not fitted.validation:
-        moves.update(dict.fromkeys(validation, "training"))
+        moves.update(dict.fromkeys(validation, Split.TRAINING))
         training += validation
     if fitted.test == drawn.test:
         return moves
     added = _next_for_test(training, fitted.test - drawn.test, min_cases, seed) if fitted.test else []
     if added:
-        moves.update(dict.fromkeys(added, "test"))
+        moves.update(dict.fromkeys(added, Split.TEST))
     else:
-        moves.update(dict.fromkeys(test, "training"))
+        moves.update(dict.fromkeys(test, Split.TRAINING))
     return moves
 
 

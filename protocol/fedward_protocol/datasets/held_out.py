@@ -12,10 +12,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from fedward_protocol.datasets.cohort import Cohort, Member, Part, pseudonym
+from fedward_protocol.datasets.cohort import Cohort, Member, pseudonym
 from fedward_protocol.datasets.seen_patients import earlier_uses
-
-HELD_OUT_PARTS: tuple[Part, ...] = ("validation", "test")
+from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 
 
 class DrawnCase(Protocol):
@@ -26,7 +25,7 @@ class DrawnCase(Protocol):
     @property
     def patient(self) -> str: ...
     @property
-    def part(self) -> Part: ...
+    def split(self) -> Split: ...
     @property
     def image(self) -> str: ...
     @property
@@ -56,7 +55,9 @@ class CohortCounts:
     fixed_at: float = 0.0
 
 
-def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes, *, is_external: bool) -> list[Part]:
+def splits_in_study(
+    cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes, *, is_external: bool
+) -> list[Split]:
     """Return each case's split in a job that keeps the held-out cases of its study.
 
     Args:
@@ -64,40 +65,40 @@ def parts_in_study(cases: Sequence[DrawnCase], study: Sequence[Member], key: byt
         key: The key of their pseudonyms.
         is_external: The site only tests.
     """
-    held_out = [member for member in study if member.part in HELD_OUT_PARTS]
-    parts = {(member.case, member.patient): member.part for member in held_out if not member.has_left}
+    held_out = [member for member in study if member.split in HELD_OUT_SPLITS]
+    splits = {(member.case, member.patient): member.split for member in held_out if not member.has_left}
     patients = _held_out_patients(cases, study, key)
     groups = {case.drawn_with for case in cases if case.drawn_with and pseudonym(key, case.patient) in patients}
-    trained = {member.patient for member in study if member.part == "training"}
+    trained = {member.patient for member in study if member.split == Split.TRAINING}
 
-    def part_of(case: DrawnCase) -> Part:
+    def split_of(case: DrawnCase) -> Split:
         patient = pseudonym(key, case.patient)
-        if case.part == "unused":
-            return "unused"
-        if part := parts.get((pseudonym(key, case.name), patient)):
-            return part
+        if case.split == Split.UNUSED:
+            return Split.UNUSED
+        if split := splits.get((pseudonym(key, case.name), patient)):
+            return split
         if patient in patients:
             # A later visit would change the patient's score, and training on it would inflate that score.
-            return "unused"
+            return Split.UNUSED
         if case.drawn_with in groups and patient not in trained:
             # Training on a near-duplicate of a held-out scan would inflate its score too.
-            return "unused"
+            return Split.UNUSED
         if is_external or case.is_held_out:
             # The case may not train, and the held-out groups take no new case.
-            return "unused"
-        return "training"
+            return Split.UNUSED
+        return Split.TRAINING
 
-    return [part_of(case) for case in cases]
+    return [split_of(case) for case in cases]
 
 
 def _held_out_patients(cases: Sequence[DrawnCase], study: Sequence[Member], key: bytes) -> set[str]:
     """Return today's pseudonyms of the patients whom a study holds out, even if they have been renamed."""
     present = [
-        Member(pseudonym(key, case.name), pseudonym(key, case.patient), case.part, image=pseudonym(key, case.image))
+        Member(pseudonym(key, case.name), pseudonym(key, case.patient), case.split, image=pseudonym(key, case.image))
         for case in cases
     ]
     # One held-out case keeps a patient from training, even if another of their cases has trained.
-    earlier = [member if member.part in HELD_OUT_PARTS else replace(member, part="unused") for member in study]
+    earlier = [member if member.split in HELD_OUT_SPLITS else replace(member, split=Split.UNUSED) for member in study]
     return set(earlier_uses(present, earlier))
 
 
@@ -110,7 +111,7 @@ def held_out_digest(cohort: Cohort) -> str | None:
     present = [member for member in _held_out(cohort) if not member.has_left]
     if any(member.case in altered or not member.image for member in present):
         return None
-    entries = sorted((member.part, member.patient, member.case, member.image, member.label) for member in present)
+    entries = sorted((member.split, member.patient, member.case, member.image, member.label) for member in present)
     return hashlib.sha256(json.dumps(entries).encode()).hexdigest()
 
 
@@ -120,14 +121,14 @@ def is_held_out_intact(cohort: Cohort) -> bool:
     return not any(member.has_left or member.case in altered for member in _held_out(cohort))
 
 
-def count_differing_patients(one: Cohort, other: Cohort, part: Part) -> int:
+def count_differing_patients(one: Cohort, other: Cohort, split: Split) -> int:
     """Return how many patients have other cases, scans or labels in one cohort's split than in the other's.
 
     Scans and labels are compared only where both cohorts still have their fingerprints.
     """
 
     def cases_of(cohort: Cohort) -> dict[tuple[str, str], Member]:
-        return {(each.patient, each.case): each for each in cohort.members if each.part == part and not each.has_left}
+        return {(each.patient, each.case): each for each in cohort.members if each.split == split and not each.has_left}
 
     cases = cases_of(one)
     other_cases = cases_of(other)
@@ -147,7 +148,7 @@ def _has_other_content(one: Member, other: Member) -> bool:
 
 
 def _held_out(cohort: Cohort) -> list[Member]:
-    return [member for member in cohort.members if member.part in HELD_OUT_PARTS]
+    return [member for member in cohort.members if member.split in HELD_OUT_SPLITS]
 
 
 def altered_cases(cohort: Cohort) -> set[str]:

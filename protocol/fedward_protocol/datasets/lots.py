@@ -6,18 +6,16 @@ A *lot* is the name under which such a group is drawn. Its members remain differ
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
-from typing import TypeVar
 
-from fedward_protocol.datasets.cohort import USED_PARTS
+from fedward_protocol.splits import USED_SPLITS, Split
 
-_Split = TypeVar("_Split", bound=str)
 _MAX_DRAWS = 30
 
 
 def choose_lots(
     patients: Sequence[str],
     drawn_with: Mapping[str, str],
-    draw: Callable[[Sequence[str]], Sequence[_Split]],
+    draw: Callable[[Sequence[str]], Sequence[Split]],
     classes: Sequence[Collection[Hashable]],
 ) -> list[str]:
     """Return the name under which each case is drawn.
@@ -35,10 +33,10 @@ def choose_lots(
     if lots == list(patients):
         return lots
 
-    def outcome(names: Sequence[str]) -> tuple[set[_Split], set[Hashable]]:
+    def outcome(names: Sequence[str]) -> tuple[set[Split], set[Hashable]]:
         splits = draw(names)
-        trained = {name for own, split in zip(classes, splits, strict=True) if split == "training" for name in own}
-        return {split for split in splits if split in USED_PARTS}, trained
+        trained = {name for own, split in zip(classes, splits, strict=True) if split == Split.TRAINING for name in own}
+        return {split for split in splits if split in USED_SPLITS}, trained
 
     needed_splits, needed_classes = outcome(patients)
     of_lots = {name for patient, own in zip(patients, classes, strict=True) if patient in drawn_with for name in own}
@@ -66,6 +64,6 @@ def choose_lots_of_folds(patients: Sequence[str], drawn_with: Mapping[str, str],
     Every fold must decide alike, or a patient would be tested twice. So only the number of lots counts.
     """
     lots = {drawn_with.get(patient, patient) for patient in divided}
-    if len(lots) < len(USED_PARTS):
+    if len(lots) < len(USED_SPLITS):
         return list(patients)
     return [drawn_with.get(patient, patient) for patient in patients]

@@ -14,6 +14,7 @@ from pydantic import Field, ValidationError
 
 from fedward_protocol.plan.base import Frozen, Name
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 POOL_FILE = "fedward-pool.json"
 
@@ -21,7 +22,7 @@ POOL_FILE = "fedward-pool.json"
 class PooledPatient(Frozen):
     """The cases of one patient that have one split, each as the `case_key` of its name."""
 
-    split: Literal["training", "validation", "test"]
+    split: Literal[Split.TRAINING, Split.VALIDATION, Split.TEST]
     cases: tuple[str, ...]
 
 
@@ -41,7 +42,7 @@ class Pool(Frozen):
     sites: Annotated[dict[Name, PooledSite], Field(min_length=1)]
 
     @property
-    def splits(self) -> set[str]:
+    def splits(self) -> set[Split]:
         """The splits that the pool has cases of."""
         return {patient.split for site in self.sites.values() for patient in site.patients}
 

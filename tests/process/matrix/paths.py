@@ -27,9 +27,9 @@ from fedward_cli.folders.run_cohorts import cohort_of, key_file
 from fedward_cli.jobs.site_data import near_copies_of_program, survey_sites
 from fedward_cli.local.request import Request
 from fedward_cli.main import app
-from fedward_imaging.datasets.cases import SPLITS
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.enrolment import EarlierCases
+from fedward_protocol.splits import USED_SPLITS
 
 SEEDS = (5, 2)
 """With these seeds, a draw by name alone would divide the near-duplicates and the two visits."""
@@ -91,14 +91,14 @@ def _program_cases(root, **data):
     # Its code shows that it reports no ε. A private job would divide near-duplicates by their names.
     fields = {"code": {"train.py": "task.submit(model, 1)"}, **data}
     splits = [federation_at(root, **fields, **_drawn(seed)).cases() for seed in SEEDS]
-    return Outcome([{case.name: part for part in SPLITS for case in getattr(each, part)} for each in splits])
+    return Outcome([{case.name: part for part in USED_SPLITS for case in getattr(each, part)} for each in splits])
 
 
 def program_with_own_list(root, _):
     files = sorted(root.glob("images/*"))
     federations = [federation_at(root, code={"train.py": "task.submit(model, 1)"}, **_drawn(seed)) for seed in SEEDS]
     splits = [federation.split(files, [each.stem for each in files]) for federation in federations]
-    draws = [{file.stem: part for part in SPLITS for file in getattr(each, part)} for each in splits]
+    draws = [{file.stem: part for part in USED_SPLITS for file in getattr(each, part)} for each in splits]
     return Outcome(draws, _copies_in_own_list(root))
 
 
@@ -113,7 +113,7 @@ def bundle(root, _):
 def pool(root, out):
     draws = []
     for seed in SEEDS:
-        write_pool(out, {"north": root}, Selection.for_job(tumour_plan(_drawn(seed))), SPLITS)
+        write_pool(out, {"north": root}, Selection.for_job(tumour_plan(_drawn(seed))), USED_SPLITS)
         draws.append(_segmented(out, _drawn(seed)))
     return Outcome(draws, _survey(out))
 
@@ -178,7 +178,7 @@ def draws_by_name(empty_folder):
     splits = [
         federation_at(empty_folder, **_drawn(seed) | {"test_fraction": None}).split(names, names) for seed in SEEDS
     ]
-    return [{name: part for part in SPLITS for name in getattr(each, part)} for each in splits]
+    return [{name: part for part in USED_SPLITS for name in getattr(each, part)} for each in splits]
 
 
 @functools.cache

@@ -14,8 +14,10 @@ from fedward_imaging.datasets.names import UNNAMED_CHANNEL, plain_channel, stem_
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, PATIENT, SPLIT, Values
 from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.splits.lists.wording import cohort_split
+from fedward_imaging.datasets.splits.split_names import split_named
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.findings import Code, SiteFinding, finding_about
+from fedward_protocol.splits import Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,12 +87,13 @@ def list_cases(entries: Sequence[Entry], description: Description, source: str) 
     cases = []
     for name, entry in zip(_names(entries), entries, strict=True):
         folders = [each for _, path in entry.scans for each in folders_of(description.folder, path)]
+        split = cohort_split(split_named(entry.values.get(SPLIT, "")), [entry.cohort] if entry.cohort else folders)
         case = Case(
             name,
             _images(entry, channels, description),
             None,
             patient=entry.values.get(PATIENT),
-            side=cohort_split(entry.values.get(SPLIT), [entry.cohort] if entry.cohort else folders),
+            split=split or Split.UNDECIDED,
             classes={CLASS: entry.values[CLASS]} if CLASS in entry.values else {},
             aliases=(entry.values[CASE],) if CASE in entry.values else (),
         )

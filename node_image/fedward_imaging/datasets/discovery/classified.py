@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TEST, Case, Folder, Unused
+from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, Case, Folder, Unused
 from fedward_imaging.datasets.description import (
     DESCRIPTION,
     Description,
@@ -54,6 +54,7 @@ from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, Wanted, class_name
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 TABLE_FORMAT = "table"
 FOLDERS_FORMAT = "folders"
@@ -128,7 +129,7 @@ def find_with_targets(
         folder,
         format=TABLE_FORMAT if reading else FOLDERS_FORMAT,
         cases=tuple(sorted(cases, key=lambda case: case.name)),
-        test_cases=tuple(case for case in folder.test_cases if case.side == TEST),
+        test_cases=tuple(case for case in folder.test_cases if case.split == Split.TEST),
         description=description.folder / DESCRIPTION if description.document else None,
         unopened=unopened,
         notices=folder.notices + notices,
@@ -306,7 +307,7 @@ def find_scans_of_any_layout(
     scans = [replace(case, label=None, masks={}) for case in known.cases if case.images] if known else []
     images = without_numbered_masks(scan_files(root, files))
     if known and scans:
-        tested = [replace(case, label=None, masks={}, side=TEST) for case in known.test_cases if case.images]
+        tested = [replace(case, label=None, masks={}, split=Split.TEST) for case in known.test_cases if case.images]
         used = {path for case in (*known.cases, *known.test_cases) for path in case.files}
         others = group_scans([path for path in images if path not in used], known.channels, root)
         folder = Folder(known.format, tuple(scans), known.channels, {}, test_cases=(*tested, *others), root=root)

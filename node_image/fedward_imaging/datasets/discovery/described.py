@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Suspicion, Unused
+from fedward_imaging.datasets.cases import Suspicion, Unused
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, stray_mask_notices
 from fedward_imaging.datasets.files import count_kinds, image_files
@@ -19,6 +19,7 @@ from fedward_imaging.datasets.splits.split_names import split_of_text
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 _Key = tuple[str, ...]
 """The values of the placeholders that the patterns of scans and masks both have."""
@@ -94,9 +95,9 @@ def without_unlabelled_splits(found: CaseList) -> CaseList:
 
     Challenges often publish these splits without labels.
     """
-    unlabelled = {TEST, VALIDATION} - {case.side for case in found.cases if case.label or case.masks}
-    unused = {path: Unused.TEST for case in found.cases if case.side in unlabelled for path in case.files}
-    cases = tuple(case for case in found.cases if case.side not in unlabelled)
+    unlabelled = {Split.TEST, Split.VALIDATION} - {case.split for case in found.cases if case.label or case.masks}
+    unused = {path: Unused.TEST for case in found.cases if case.split in unlabelled for path in case.files}
+    cases = tuple(case for case in found.cases if case.split not in unlabelled)
     return replace(found, cases=cases, unused={**found.unused, **unused})
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Unused, Volume
+from fedward_imaging.datasets.cases import Case, Unused, Volume
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.discovery import rivals
 from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_notices, with_mask_files
@@ -36,6 +36,7 @@ from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, m
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.findings import Code, finding_about
+from fedward_protocol.splits import Split
 
 _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
 _UNLABELLED = re.compile(r"un(labell?ed|annotated)", re.IGNORECASE)
@@ -99,7 +100,10 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
     others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
     tests = {
-        path: Unused.TEST for scan in others for path in scan.files if folder_split(folders_of(root, path)) == TEST
+        path: Unused.TEST
+        for scan in others
+        for path in scan.files
+        if folder_split(folders_of(root, path)) == Split.TEST
     }
     notices = finding_about(
         [scan.name for scan in others if scan.files[0] not in tests],
@@ -227,7 +231,7 @@ def _healthy(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Pat
     are_pictures = [ending_of(scan.files[0].name) in PICTURES for scan in scans]
     drawn_forms = {(are_pictures[index], bool(places[index])) for index in drawn}
     # A split without any mask is that of a challenge, and does not consist of healthy patients.
-    withheld = {TEST, VALIDATION} - {folder_split(places[index]) for index in drawn}
+    withheld = {Split.TEST, Split.VALIDATION} - {folder_split(places[index]) for index in drawn}
     unfit = {name for name in set().union(*places) if _UNLABELLED.search(name) or is_named_for_exclusions(name)}
     healthy = set()
     for index, folders in enumerate(places):

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Unused
+from fedward_imaging.datasets.cases import Case, Folder, Unused
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.classified import find_any, find_scans_of_any_layout
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
@@ -25,6 +25,7 @@ from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.findings import Code, finding_about
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 
 def find_unlabelled(root: Path, ignored: Collection[Path] = ()) -> Folder:
@@ -42,12 +43,12 @@ def find_unlabelled(root: Path, ignored: Collection[Path] = ()) -> Folder:
     tables = find_tables(root, files, description, []).tables
     folder, stored_channels = find_scans_of_any_layout(root, description, files, "auto", tables)
     # A standard layout omits scans without a mask, such as those that `data import` writes to imagesTs.
-    unlisted = tuple(case for case in folder.test_cases if case.side != TEST)
+    unlisted = tuple(case for case in folder.test_cases if case.split != Split.TEST)
     scans = [*folder.cases, *with_colours(replace(folder, cases=unlisted, channels=stored_channels)).cases]
     folder = replace(
         folder,
         cases=tuple(replace(case, classes={}, is_blank=False, needs_no_label=True) for case in scans),
-        test_cases=tuple(case for case in folder.test_cases if case.side == TEST),
+        test_cases=tuple(case for case in folder.test_cases if case.split == Split.TEST),
         labels={},
         ignores_labels=True,
     )
@@ -94,14 +95,16 @@ def _with_declarations_of(shown: Case, case: Case) -> Case:
         case = replace(case, checked_name=shown.name)
         aliases.append(shown.name)
     # A list that names the scan as the check does may fit no case here.
-    is_split_as_shown = shown.side in (TEST, VALIDATION) or (case.checked_name and shown.side is not None)
+    is_split_as_shown = shown.split in (Split.TEST, Split.VALIDATION) or (
+        case.checked_name and shown.split is not Split.UNDECIDED
+    )
     return replace(
         case,
         patient=shown.patient or case.patient,
         declared_patient=shown.declared_patient or case.declared_patient,
         table_patient=shown.table_patient or case.table_patient,
         aliases=tuple(dict.fromkeys(filter(None, aliases))),
-        side=shown.side if is_split_as_shown else case.side,
+        split=shown.split if is_split_as_shown else case.split,
     )
 
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Folder, Labels, Volume
+from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume
 from fedward_imaging.datasets.description import NEEDED, TEST_KEYS, VALIDATION_KEYS, Description, invalid, whole_number
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.masks import with_masks
@@ -18,9 +18,10 @@ from fedward_imaging.datasets.files import count_kinds, names_by_path, versions
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, same_format
 from fedward_protocol.findings import Code, SiteFinding, finding_about
+from fedward_protocol.splits import Split
 
 _DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
-_HELD_OUT_FOLDERS = {"imagesVal": VALIDATION, "imagesVa": VALIDATION, "imagesTs": TEST}
+_HELD_OUT_FOLDERS = {"imagesVal": Split.VALIDATION, "imagesVa": Split.VALIDATION, "imagesTs": Split.TEST}
 _NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage2DIO|Tiff3DIO")
 """The readers of nnU-Net that leave stored values unchanged, as our reader does."""
 
@@ -93,8 +94,8 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     further = _labelled_held_out(files, test, cases)
     scored = {case.image_files for case in further}
     test_cases = tuple(case for entry in test if (case := _case(files, entry)).image_files not in scored)
-    if any(case.side == VALIDATION for case in further):
-        cases = [replace(case, side=case.side or TRAINING) for case in cases]
+    if any(case.split == Split.VALIDATION for case in further):
+        cases = [replace(case, split=Split.TRAINING) if case.split is Split.UNDECIDED else case for case in cases]
     cases += further
     notices = (
         *finding_about(repeated, Code.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
@@ -175,7 +176,7 @@ def _entry(given: Any, key: str) -> dict[str, Any]:
 
 def _labelled_held_out(files: _Files, test: list[dict[str, Any]], known: Sequence[Case]) -> list[Case]:
     """Return the further cases that have labels: those of the `test` list, and those of folders such as imagesTs."""
-    groups = [(test, TEST)]
+    groups = [(test, Split.TEST)]
     for folder, split in _HELD_OUT_FOLDERS.items():
         stems = _case_stems(files, [stem for stem in files.by_stem if stem.startswith(f"{folder}/")])
         groups.append(([_entry_of_stem(stem) for stem in stems], split))
@@ -193,7 +194,7 @@ def _labelled_held_out(files: _Files, test: list[dict[str, Any]], known: Sequenc
         if case.is_labelled and used.isdisjoint(case.image_files):
             # A split may have its own numbers. The known cases keep their names, by which a job's cohort has them.
             name = _identity(files, entry).replace("/", "_") if case.name in names else case.name
-            cases.append(replace(case, name=name, side=split, aliases=(case.name,)))
+            cases.append(replace(case, name=name, split=split, aliases=(case.name,)))
             used.update(case.image_files)
             names.add(name)
     return cases
@@ -228,7 +229,7 @@ def _case_stems(files: _Files, stems: Sequence[str]) -> list[str]:
 
 def _with_splits(
     description: Description, training: list[dict[str, Any]], validation: list[dict[str, Any]]
-) -> list[tuple[dict[str, Any], str | None]]:
+) -> list[tuple[dict[str, Any], Split]]:
     if description.fold is not None and any(entry.get("fold") is not None for entry in training):
         folds = [whole_number(entry["fold"], "fold") for entry in training]
         if description.fold not in folds:
@@ -236,8 +237,8 @@ def _with_splits(
         pairs = list(zip(training, folds, strict=True))
         validation = validation + [entry for entry, fold in pairs if fold == description.fold]
         training = [entry for entry, fold in pairs if fold != description.fold]
-    split = TRAINING if validation else None
-    return [*((entry, split) for entry in training), *((entry, VALIDATION) for entry in validation)]
+    split = Split.TRAINING if validation else Split.UNDECIDED
+    return [*((entry, split) for entry in training), *((entry, Split.VALIDATION) for entry in validation)]
 
 
 def _first_image(entry: dict[str, Any]) -> str:
@@ -249,25 +250,25 @@ def _identity(files: _Files, entry: dict[str, Any]) -> str:
 
 
 def _check_one_split_each(
-    files: _Files, entries: list[tuple[dict[str, Any], str | None]], test: list[dict[str, Any]]
+    files: _Files, entries: list[tuple[dict[str, Any], Split]], test: list[dict[str, Any]]
 ) -> None:
     """Refuse a case that dataset.json lists both for training and for validation or test.
 
     A case may be listed for both validation and test, as some public datasets do.
     """
-    splits: dict[str, set[str | None]] = defaultdict(set)
-    for entry, split in [*entries, *((entry, TEST) for entry in test)]:
+    splits: dict[str, set[Split]] = defaultdict(set)
+    for entry, split in [*entries, *((entry, Split.TEST) for entry in test)]:
         splits[_identity(files, entry)].add(split)
-    if any(len(own) > 1 and own != {VALIDATION, TEST} for own in splits.values()):
+    if any(len(own) > 1 and own != {Split.VALIDATION, Split.TEST} for own in splits.values()):
         raise invalid("lists a case for training and also for validation or test", "keep it in one list")
 
 
-def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | None]]) -> tuple[list[Case], list[str]]:
+def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], Split]]) -> tuple[list[Case], list[str]]:
     """Convert the entries of dataset.json's lists into cases without duplicates; also return the duplicates' names."""
     cases: dict[tuple[str, tuple[Path, ...]], Case] = {}
     repeated = []
     for entry, split in entries:
-        case = replace(_with_missing_mask(files, entry), side=split)
+        case = replace(_with_missing_mask(files, entry), split=split)
         key = (_identity(files, entry), case.files)
         if key in cases:
             repeated.append(case.name)
@@ -283,7 +284,7 @@ def _with_telling_names(cases: list[Case], paths: list[Path]) -> list[Case]:
     Equal names count as one patient, which is wrong for P1/ct and P2/ct, or for train/1 and validation/1.
     """
     names = {case.name for case in cases}
-    is_in_two_splits = len({(case.name, case.side) for case in cases}) > len(names)
+    is_in_two_splits = len({(case.name, case.split) for case in cases}) > len(names)
     are_all_equal = len(names) == 1 and len(cases) > 1
     if not is_in_two_splits and not are_all_equal:
         return cases

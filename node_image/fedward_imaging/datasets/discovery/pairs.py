@@ -183,7 +183,7 @@ def _refuse_joined_rows(root: Path, found: CaseList, table: OfferedDescription, 
 
     def suggest() -> Iterator[OfferedDescription]:
         # Patterns would lose what else the table gives.
-        if not any(case.patient or case.side or case.masks for case in found.cases):
+        if not any(case.patient or case.split.is_used or case.masks for case in found.cases):
             links = [(case, path) for case in found.cases for _, path in mask_files(case)]
             yield from (each for each in suggestions.for_links(links) if each.cases)
         differing = f' although they differ in the column "{listed(found.telling_columns)}"'

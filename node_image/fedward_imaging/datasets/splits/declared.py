@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TEST, TRAINING, VALIDATION, Folder
+from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.json_files import read_json
@@ -25,11 +25,12 @@ from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 _KEY = "splitFrom"
 _FOLDERS = ("folders",)
-_STRICTEST_FIRST = (TEST, VALIDATION, LEFT_OUT, TRAINING, NOT_TEST)
+_STRICTEST_FIRST = (Split.TEST, Split.VALIDATION, LEFT_OUT, Split.TRAINING, NOT_TEST)
 UNCHOSEN_FOLDS = SiteFinding.of(
     Code.SPLIT_NOT_APPLIED,
     1,
@@ -54,7 +55,7 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
     """
     if description.split_from == NO_SPLIT:
         sources = {topic: source for topic, source in folder.sources.items() if topic != "split"}
-        cases = tuple(replace(case, side=None) for case in folder.cases)
+        cases = tuple(replace(case, split=Split.UNDECIDED) for case in folder.cases)
         return replace(folder, cases=cases, sources=sources, columns=_columns(folder, []))
     try:
         found = _find(folder, description, files)
@@ -70,7 +71,7 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
     if stated:
         splits = _combine(folder, layout, followed)
     else:
-        splits = [case.side for case in folder.cases]
+        splits = [None if case.split is Split.UNDECIDED else case.split for case in folder.cases]
     if len(stated) > 1 and not _trained(folder, splits):
         # Folds that test every case in turn cannot all be obeyed.
         deciding = [_foremost(stated)]
@@ -85,10 +86,11 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
     notices += _disagreements(folder, description, [*stated, layout], trained)
     notices += _doubts(folder, description, found, splits)
     notices += _flaws(folder, description, found, deciding, unlisted)
-    if has_open_folds and VALIDATION not in splits:
+    if has_open_folds and Split.VALIDATION not in splits:
         notices.append(UNCHOSEN_FOLDS)
 
-    cases = tuple(replace(case, side=split) for case, split in zip(folder.cases, splits, strict=True))
+    final = [Split.UNDECIDED if split is None else Split(split or Split.UNUSED) for split in splits]
+    cases = tuple(replace(case, split=split) for case, split in zip(folder.cases, final, strict=True))
     folder = replace(folder, cases=cases, notices=tuple(notices))
     if unsettled := _unsettled(folder, found, splits, stated):
         folder = replace(folder, split_fault=_fault(folder, description, found, unsettled))
@@ -120,7 +122,7 @@ def for_cross_validation(notices: Sequence[SiteFinding], folder: Folder) -> list
             has_own_folds = True
         else:
             kept.append(notice)
-    held_out = [case.name for case in folder.cases if case.is_labelled and case.side in HELD_OUT]
+    held_out = [case.name for case in folder.cases if case.is_labelled and case.split in HELD_OUT]
     ignoring = setting(_KEY, NO_SPLIT[0])
     if has_own_folds:
         message = "the dataset's own folds are not used, because a cross-validation draws its folds itself"
@@ -129,7 +131,7 @@ def for_cross_validation(notices: Sequence[SiteFinding], folder: Folder) -> list
             # That line would also release a test set that must stay untouched.
             remedy += f" To accept this, add {ignoring} to dataset.json."
         kept.append(SiteFinding.of(Code.SPLIT_NOT_APPLIED, 1, message, remedy))
-    if has_own_folds or any(case.side == VALIDATION for case in folder.cases):
+    if has_own_folds or any(case.split == Split.VALIDATION for case in folder.cases):
         message = "the dataset's own split holds out cases, which no fold tests"
         remedy = f"If every patient may be trained on and tested in turn, add {ignoring} to dataset.json."
         kept += finding_about(held_out, Code.CASES_LEFT_OUT, message, remedy)
@@ -197,9 +199,9 @@ def _with_empty_lists(source: Source, document: object) -> Source:
     """Apply the empty lists of a split.json: one for training, or one for validation if no test cases are listed."""
     if not isinstance(document, dict):
         return source
-    if document.get(TRAINING) == []:
+    if document.get(Split.TRAINING) == []:
         source = replace(source, is_complete=True)
-    if document.get(VALIDATION) == [] and not source.cases_in(TEST):
+    if document.get(Split.VALIDATION) == [] and not source.cases_in(Split.TEST):
         source = replace(source, trains_all=True)
     return source
 
@@ -235,10 +237,10 @@ def _restricts(source: Source, folder: Folder) -> bool:
     """Return whether a source keeps any labelled case from training, or overrules those that do."""
     if source.is_own:
         return True
-    unlisted = LEFT_OUT if source.is_complete else TRAINING
+    unlisted = LEFT_OUT if source.is_complete else Split.TRAINING
     for position, case in enumerate(folder.cases):
         split = source.splits.get(position, unlisted)
-        if case.is_labelled and split not in (TRAINING, NOT_TEST):
+        if case.is_labelled and split not in (Split.TRAINING, NOT_TEST):
             return True
     return False
 
@@ -265,7 +267,7 @@ def _choose_folds(sources: Sequence[Source], description: Description) -> tuple[
             is_chosen = True
             kept += [*chosen, _as_own_validation(chosen[0])]
         elif are_folds:
-            kept += [_without_validation(fold) for fold in family if fold.cases_in(TEST)]
+            kept += [_without_validation(fold) for fold in family if fold.cases_in(Split.TEST)]
         else:
             kept += family
 
@@ -286,7 +288,7 @@ def _are_folds(family: Sequence[Source]) -> bool:
         return True
     # Folds that list only their validation cases never contradict each other.
     for source in family:
-        if set(source.splits.values()) != {VALIDATION}:
+        if set(source.splits.values()) != {Split.VALIDATION}:
             return False
         if "fold" not in str(source.paths).lower():
             return False
@@ -312,21 +314,23 @@ def _number(source: Source, family: Sequence[Source]) -> int | None:
 
 def _as_own_validation(fold: Source) -> Source:
     """Return the validation cases of the fold that dataset.json chooses, which overrule other sources."""
-    validation = dict.fromkeys(fold.cases_in(VALIDATION), VALIDATION)
+    validation = dict.fromkeys(fold.cases_in(Split.VALIDATION), Split.VALIDATION)
     return replace(fold, splits=validation, is_own=True, is_complete=False)
 
 
 def _without_validation(fold: Source) -> Source:
-    return replace(fold, splits={**fold.splits, **dict.fromkeys(fold.cases_in(TRAINING, VALIDATION), NOT_TEST)})
+    return replace(
+        fold, splits={**fold.splits, **dict.fromkeys(fold.cases_in(Split.TRAINING, Split.VALIDATION), NOT_TEST)}
+    )
 
 
 def _votes(sources: Iterable[Source]) -> dict[int, set[str]]:
     """Return the splits that the sources give each case."""
     votes = defaultdict(set)
     for source in sources:
-        validates = VALIDATION in source.splits.values()
+        validates = Split.VALIDATION in source.splits.values()
         for position, split in source.splits.items():
-            if split == TRAINING and not validates:
+            if split == Split.TRAINING and not validates:
                 # A source without validation cases leaves their choice among its training cases to others.
                 votes[position].add(NOT_TEST)
             else:
@@ -340,7 +344,7 @@ def _disputed(sources: Sequence[Source]) -> set[int]:
     for position, votes in _votes(sources).items():
         # A source that leaves a case out contradicts nobody.
         splits = votes - {LEFT_OUT}
-        if TEST not in splits:
+        if Split.TEST not in splits:
             # "Not test" agrees both with training and with validation.
             splits.discard(NOT_TEST)
         if len(splits) > 1:
@@ -366,14 +370,14 @@ class _Votes:
         """Return the votes on a case that are not overruled."""
         own = self.own.get(position)
         others = self.others.get(position, set())
-        if own == {NOT_TEST} and VALIDATION in others:
+        if own == {NOT_TEST} and Split.VALIDATION in others:
             # The declaration left open who validates.
-            return {VALIDATION}
+            return {Split.VALIDATION}
         if own:
             return own
         if self.is_closed:
             # The declaration omits this case, so another source can at most have it tested.
-            return others & {TEST}
+            return others & {Split.TEST}
         return others
 
 
@@ -387,12 +391,12 @@ def _combine(folder: Folder, layout: Source, stated: Sequence[Source]) -> Splits
     for position in range(len(folder.cases)):
         splits.append(min(votes.counted(position), key=_STRICTEST_FIRST.index, default=unlisted))
 
-    if VALIDATION in splits or any(source.trains_all for source in stated):
-        training = TRAINING
+    if Split.VALIDATION in splits or any(source.trains_all for source in stated):
+        training = Split.TRAINING
     else:
         # Nobody validates yet, so a job draws its validation patients from the training cases.
         training = None
-    return [training if split in (TRAINING, NOT_TEST) else split for split in splits]
+    return [training if split in (Split.TRAINING, NOT_TEST) else split for split in splits]
 
 
 def _split_of_unlisted(sources: Sequence[Source]) -> str | None:
@@ -400,9 +404,9 @@ def _split_of_unlisted(sources: Sequence[Source]) -> str | None:
     if _any_is_complete(sources):
         return LEFT_OUT
     for source in sources:
-        if source.column is None and source.cases_in(VALIDATION):
+        if source.column is None and source.cases_in(Split.VALIDATION):
             # A list of the validation cases means that all others train. An empty cell of a column says nothing.
-            return TRAINING
+            return Split.TRAINING
     return None
 
 
@@ -410,7 +414,7 @@ def _trained(folder: Folder, splits: Splits) -> set[int]:
     """Return the cases that a job may train on."""
     trained = set()
     for position, case in enumerate(folder.cases):
-        if case.is_labelled and splits[position] in (TRAINING, None):
+        if case.is_labelled and splits[position] in (Split.TRAINING, None):
             trained.add(position)
     return trained
 
@@ -646,7 +650,7 @@ def _deciding(folder: Folder, sources: Sequence[Source]) -> list[Source]:
     deciding = []
     for source in sources:
         further = source.cases_in(*HELD_OUT) - settled
-        holds_out_more = any(folder.cases[position].side == source.splits[position] for position in further)
+        holds_out_more = any(folder.cases[position].split == source.splits[position] for position in further)
         if source.is_own or holds_out_more:
             deciding.append(source)
         elif source.paths and not is_closed:

@@ -7,19 +7,20 @@ from collections.abc import Sequence
 from itertools import compress
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.lists.wording import cohort_split, plain_split_of
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
 from fedward_imaging.datasets.splits.split_names import folder_split, is_container, split_within
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.findings import Code, SiteFinding, finding_about
+from fedward_protocol.splits import Split
 
 _MIN_NAMED = 5
 _MIN_SHARE = 0.1
 
 
-def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
+def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[Split | None]:
     """Return each case's split according to its folders' names, such as train or test; None where they name none.
 
     All results are None unless the folders hold out some labelled cases and leave others for training.
@@ -29,14 +30,14 @@ def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
     """
     folders = [_folders(root, case) for case in cases]
     splits = list(map(folder_split, folders))
-    if TRAINING in splits:
+    if Split.TRAINING in splits:
         splits = [split or _held_out_by(names) for split, names in zip(splits, folders, strict=True)]
     if len(_of_labelled(cases, splits) - {None}) < 2:
         splits = [folder_split(list(filter(is_container, names))) for names in folders]
     return list(map(cohort_split, splits, folders)) if _is_divided(cases, splits) else [None] * len(cases)
 
 
-def splits_of_file_names(cases: Sequence[Case]) -> list[str | None]:
+def splits_of_file_names(cases: Sequence[Case]) -> list[Split | None]:
     """Return each case's split according to its file's name, such as test_007.png; None where that names none.
 
     All results are None unless most names give a split, and some of them training. Without that word, only plain names
@@ -46,7 +47,7 @@ def splits_of_file_names(cases: Sequence[Case]) -> list[str | None]:
     labelled = [case.is_labelled for case in cases]
     splits = [split_within(stem) or _held_out_by([stem]) for stem in stems]
     named = list(filter(None, compress(splits, labelled)))
-    if TRAINING not in named or 2 * len(named) <= sum(labelled):
+    if Split.TRAINING not in named or 2 * len(named) <= sum(labelled):
         splits = [_held_out_by([stem]) for stem in stems]
         count = sum(map(bool, compress(splits, labelled)))
         titles = {re.sub(r"[\W\d_]", "", stem) for stem, split in zip(stems, splits, strict=True) if not split}
@@ -68,7 +69,9 @@ def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[SiteFi
     suspects = [
         case.name
         for case, split in zip(cases, splits, strict=True)
-        if case.is_labelled and split in (VALIDATION, TEST) and case.side in (TRAINING, None)
+        if case.is_labelled
+        and split in (Split.VALIDATION, Split.TEST)
+        and case.split in (Split.TRAINING, Split.UNDECIDED)
     ]
     return finding_about(
         suspects if len(_of_labelled(cases, splits)) > 1 else [],
@@ -79,9 +82,9 @@ def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[SiteFi
     )
 
 
-def _is_divided(cases: Sequence[Case], splits: Sequence[str | None]) -> bool:
+def _is_divided(cases: Sequence[Case], splits: Sequence[Split | None]) -> bool:
     found = _of_labelled(cases, splits)
-    return bool(found & {VALIDATION, TEST} and found & {TRAINING, None})
+    return bool(found & {Split.VALIDATION, Split.TEST} and found & {Split.TRAINING, None})
 
 
 def _stems(cases: Sequence[Case]) -> list[str]:
@@ -93,9 +96,9 @@ def _without_class(case: Case, stem: str) -> str:
     return " ".join(word for word in re.split(r"[\W_]+", stem) if not is_class_of(case, word))
 
 
-def _held_out_by(names: Sequence[str]) -> str | None:
+def _held_out_by(names: Sequence[str]) -> Split | None:
     """Return the split of the first name such as holdout, eval or Testdata."""
-    return next((split for split in map(plain_split_of, names) if split in (VALIDATION, TEST)), None)
+    return next((Split(split) for split in map(plain_split_of, names) if split in (Split.VALIDATION, Split.TEST)), None)
 
 
 def _folders(root: Path, case: Case) -> list[str]:
@@ -103,5 +106,5 @@ def _folders(root: Path, case: Case) -> list[str]:
     return [name for name in names if not is_class_of(case, name)]
 
 
-def _of_labelled(cases: Sequence[Case], splits: Sequence[str | None]) -> set[str | None]:
+def _of_labelled(cases: Sequence[Case], splits: Sequence[Split | None]) -> set[Split | None]:
     return {split for case, split in zip(cases, splits, strict=True) if case.is_labelled}

@@ -6,12 +6,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
-from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Folder
+from fedward_imaging.datasets.cases import Folder
 from fedward_imaging.datasets.near_duplicates.search import groups_of
 from fedward_protocol.datasets.seen_patients import inflates_score
+from fedward_protocol.splits import USED_SPLITS, Split
 
 
-def shared_lots(patients: Sequence[str], declared: Sequence[str | None], groups: Iterable[set[int]]) -> dict[str, str]:
+def shared_lots(patients: Sequence[str], declared: Sequence[Split], groups: Iterable[set[int]]) -> dict[str, str]:
     """Return the patients whose split is drawn together, each with the one whose name stands for all of them.
 
     Nothing that the dataset declares changes, so patients are drawn together only if their declared split is the same.
@@ -27,7 +28,7 @@ def shared_lots(patients: Sequence[str], declared: Sequence[str | None], groups:
     links: list[tuple[str, str]] = []
     for group in groups:
         members = sorted({patients[position] for position in group})
-        for split in (None, TRAINING, VALIDATION):
+        for split in (Split.UNDECIDED, Split.TRAINING, Split.VALIDATION):
             links += pairwise(patient for patient in members if splits[patient] == {split})
     lots: dict[str, str] = {}
     for joined in groups_of(links):
@@ -35,7 +36,7 @@ def shared_lots(patients: Sequence[str], declared: Sequence[str | None], groups:
     return lots
 
 
-def copies_of_held_out(folder: Folder, splits: Sequence[str], groups: Iterable[set[int]]) -> set[int]:
+def copies_of_held_out(folder: Folder, splits: Sequence[Split], groups: Iterable[set[int]]) -> set[int]:
     """Return the positions of the cases to leave out, because they would make a near-duplicate's score too high.
 
     The scored case stays, so that a published test set remains whole. None is left out if a split would become empty,
@@ -44,16 +45,16 @@ def copies_of_held_out(folder: Folder, splits: Sequence[str], groups: Iterable[s
     kept = list(splits)
     for group in groups:
         # A declared test case must stay fit for a test, even if this job has none.
-        scored = {TEST if folder.cases[position].side == TEST else splits[position] for position in group}
+        scored = {Split.TEST if folder.cases[position].split == Split.TEST else splits[position] for position in group}
         for position in group:
             if any(inflates_score(splits[position], split) for split in scored):
-                kept[position] = ""
+                kept[position] = Split.UNUSED
 
-    def classes_in_training(of_cases: Sequence[str]) -> set[tuple[str, str]]:
+    def classes_in_training(of_cases: Sequence[Split]) -> set[tuple[str, str]]:
         pairs = zip(folder.cases, of_cases, strict=True)
-        return {each for case, split in pairs if split == TRAINING for each in case.classes.items()}
+        return {each for case, split in pairs if split == Split.TRAINING for each in case.classes.items()}
 
-    empties_split = any(split in splits and split not in kept for split in SPLITS)
+    empties_split = any(split in splits and split not in kept for split in USED_SPLITS)
     if empties_split or classes_in_training(kept) != classes_in_training(splits):
         return set()
     return {position for position, split in enumerate(splits) if split != kept[position]}

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any
 
-from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder
+from fedward_imaging.datasets.cases import Case, Checked, Folder
 from fedward_imaging.datasets.splits.patients import case_patients
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in
 from fedward_protocol.datasets.enrolment import Candidate
 from fedward_protocol.datasets.opt_out_matching import Doubt, Matches
 from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
+from fedward_protocol.splits import Split
 
 
 def candidate_of(case: Case, patient: str) -> Candidate:
@@ -26,7 +26,7 @@ def candidate_of(case: Case, patient: str) -> Candidate:
     return Candidate(
         case.name,
         patient,
-        "unused",
+        Split.UNUSED,
         aliases=aliases,
         files=case.files,
         table_patient=case.table_patient,
@@ -36,7 +36,7 @@ def candidate_of(case: Case, patient: str) -> Candidate:
 
 
 def checked_candidate(
-    checked: Checked[Any], patient: str, split: str, *, is_listed_for_test: bool = False
+    checked: Checked[Any], patient: str, split: Split, *, is_listed_for_test: bool = False
 ) -> Candidate:
     """Return the record by which a checked case is matched against a job's cohort.
 
@@ -44,12 +44,12 @@ def checked_candidate(
     """
     return replace(
         candidate_of(checked.case, patient),
-        part=cast("Part", split or "unused"),
+        split=split,
         is_usable=checked.is_usable,
         image=checked.image_digest or "",
         label=(checked.label_digest or "") + checked.mask_digest,
         is_listed_for_test=is_listed_for_test,
-        is_held_out=is_listed_for_test or checked.case.side in (VALIDATION, ""),
+        is_held_out=is_listed_for_test or checked.case.split in (Split.VALIDATION, Split.UNUSED),
         content=_content_of(checked),
         spacing=checked.spacing,
     )

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import permutations
 from typing import Any
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked, Folder
+from fedward_imaging.datasets.cases import Checked, Folder
 from fedward_imaging.datasets.splits.declared import for_cross_validation
 from fedward_imaging.datasets.splits.patients import joining_digest, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
@@ -15,6 +15,7 @@ from fedward_imaging.datasets.splits.split import declared_splits, split_cases
 from fedward_imaging.datasets.voxels.findings import FINDINGS
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
+from fedward_protocol.splits import Split
 
 
 def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[SiteFinding]:
@@ -111,13 +112,17 @@ def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) 
     splits = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
     placed = zip(checked, splits, declared_splits(folder, data), strict=True)
     notices = finding_about(
-        [each.case.name for each, split, declared in placed if each.is_usable and not split and declared != TEST],
+        [
+            each.case.name
+            for each, split, declared in placed
+            if each.is_usable and not split.is_used and declared != Split.TEST
+        ],
         Code.CASES_LEFT_OUT,
         "cases are not used: the dataset's split leaves them out, or holds out their patient",
         "If they are test cases, list them as such. Otherwise correct the split.",
         f"listed, but not in the folder: {folder.absent_names[0]}" if folder.absent_names else "",
     )
-    if data.validation_fraction and VALIDATION not in splits:
+    if data.validation_fraction and Split.VALIDATION not in splits:
         message = "no usable case is held out, so this site cannot evaluate the model"
         remedy = "Add a second patient, or list usable validation cases in the dataset's split."
         notices += (SiteFinding.of(Code.NO_VALIDATION_CASES, 1, message, remedy),)

@@ -11,8 +11,9 @@ from dataclasses import dataclass, replace
 from enum import IntEnum, StrEnum, auto
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TRAINING, VALIDATION, Case, Folder
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.splits.patients import with_common_patients, with_joined_patients
+from fedward_protocol.splits import Split
 
 _Key = tuple[str, tuple[Path, ...]]
 
@@ -70,7 +71,7 @@ def proposals_in(cases: Sequence[Case], rank: Rank, source: str) -> list[Proposa
     The result has at most one `Proposal` for the patients, and one for the splits.
     """
     patients = propose(Topic.PATIENTS, rank, source, [(case, case.patient) for case in cases if case.patient])
-    return patients + propose(Topic.SPLIT, rank, source, [(case, case.side) for case in cases if case.side])
+    return patients + propose(Topic.SPLIT, rank, source, [(case, case.split) for case in cases if case.split.is_used])
 
 
 def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
@@ -83,15 +84,17 @@ def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
     ranked = sorted(proposals, key=lambda each: -each.rank)
     of_patients = [each for each in ranked if each.topic is Topic.PATIENTS]
     of_split = [each for each in ranked if each.topic is Topic.SPLIT]
-    has_validation = any(_value(case, of_split) == VALIDATION for case in folder.cases)
+    has_validation = any(_value(case, of_split) == Split.VALIDATION for case in folder.cases)
 
     def settle(case: Case) -> Case:
         split = _value(case, of_split)
-        if split == TRAINING and not has_validation:
+        if split == Split.TRAINING and not has_validation:
             split = None
         names = list(filter(None, (_value(case, [each]) for each in of_patients)))
         aliases = tuple(dict.fromkeys([*case.aliases, *names]))
-        return replace(case, patient=names[0] if names else None, side=split, aliases=aliases)
+        return replace(
+            case, patient=names[0] if names else None, split=Split(split or Split.UNDECIDED), aliases=aliases
+        )
 
     cases = list(map(settle, folder.cases))
     declared = [each for each in of_patients if each.rank in (Rank.CASE_LIST, Rank.DECLARATION)]

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, VALIDATION, Case, Folder, Suspicion
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Suspicion
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import competing, setting
@@ -41,6 +41,7 @@ from fedward_imaging.datasets.unread.nested_descriptions import nested_descripti
 from fedward_imaging.datasets.unread.search import unread_description_notices
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.findings import Code
+from fedward_protocol.splits import Split
 
 
 def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
@@ -115,7 +116,7 @@ def settle(
 def _with_split_of_names(folder: Folder, description: Description) -> Folder:
     """Follow the names of the files, or of the folders that dataset.json's patterns skip, if nothing else splits."""
     assert folder.root is not None
-    if folder.split_files or any(case.side is not None for case in folder.cases if case.is_labelled):
+    if folder.split_files or any(case.split is not Split.UNDECIDED for case in folder.cases if case.is_labelled):
         return folder
     source = "the folders"
     splits = splits_of_folders(folder.root, folder.cases) if description.lists_cases else []
@@ -124,10 +125,10 @@ def _with_split_of_names(folder: Folder, description: Description) -> Folder:
         splits = splits_of_file_names(folder.cases)
     if not any(splits):
         return folder
-    if VALIDATION not in splits:
+    if Split.VALIDATION not in splits:
         # A job draws its validation patients from the training cases.
-        splits = [None if split == TRAINING else split for split in splits]
-    cases = tuple(replace(case, side=split or case.side) for case, split in zip(folder.cases, splits, strict=True))
+        splits = [None if split == Split.TRAINING else split for split in splits]
+    cases = tuple(replace(case, split=split or case.split) for case, split in zip(folder.cases, splits, strict=True))
     return replace(folder, cases=cases).with_source("split", source)
 
 

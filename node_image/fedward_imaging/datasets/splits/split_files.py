@@ -9,10 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, Case, Folder
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder
 from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, plain_channel, stem_of
 from fedward_imaging.io.formats import ending_of
+from fedward_protocol.splits import Split
 
 
 def with_test_scans(folder: Folder, description: Description) -> Folder:
@@ -20,7 +21,7 @@ def with_test_scans(folder: Folder, description: Description) -> Folder:
     if folder.format in LISTED_FORMATS:
         return folder
     document = description.document
-    for key in (TRAINING, *VALIDATION_KEYS, *TEST_KEYS):
+    for key in (Split.TRAINING, *VALIDATION_KEYS, *TEST_KEYS):
         if not isinstance(document.get(key) or [], list):
             raise invalid(f'must give "{key}" as a list of cases', "correct or remove it")
     paths = [description.folder / _first_text(entry) for key in TEST_KEYS for entry in document.get(key) or []]

@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import median
 
-from fedward_imaging.datasets.cases import SPLITS, Case, Folder
+from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.near_duplicates.search import groups_of
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.patient_folders import are_named_patients, is_class_of
@@ -21,6 +21,7 @@ from fedward_imaging.datasets.splits.visits import is_category, pattern_of_visit
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
+from fedward_protocol.splits import Split
 
 _ORIGIN_COLUMN = re.compile(r"site|cent(er|re)|hospital|clinic|institution|scanner|vendor|manufacturer|device|source")
 _DECLARE = 'Declare the patients in dataset.json, or set "oneCasePerPatient" there if all are different people.'
@@ -71,11 +72,11 @@ def find_suspects(folder: Folder, data: Data, *, may_use_classes: bool) -> list[
     return suspects
 
 
-def suspect_notices(folder: Folder, suspects: Sequence[Suspects], splits: Sequence[str]) -> list[SiteFinding]:
+def suspect_notices(folder: Folder, suspects: Sequence[Suspects], splits: Sequence[Split]) -> list[SiteFinding]:
     """Return a note about the suspects who share a split, or a warning if `splits` divides some of them."""
     notices: list[SiteFinding] = []
     for each in suspects:
-        used = [[position for position in group if splits[position] in SPLITS] for group in each.groups]
+        used = [[position for position in group if splits[position].is_used] for group in each.groups]
         groups = [group for group in used if len(group) > 1]
         divided = [group for group in groups if len({splits[position] for position in group}) > 1]
         if divided:

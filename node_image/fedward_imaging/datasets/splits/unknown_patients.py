@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedward_imaging.datasets.cases import TEST, Case, Folder, Unused
+from fedward_imaging.datasets.cases import Case, Folder, Unused
 from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_imaging.datasets.splits.set_aside import has_set_aside
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
+from fedward_protocol.splits import Split
 
 _OF_HOSPITAL = Data(dataset="checked")
 """Settings without a pattern of patients, because a researcher's pattern cannot vouch for a hospital's opt-outs."""
@@ -36,7 +37,7 @@ def without_known_patient(folder: Folder, *, has_opt_outs: bool) -> frozenset[st
 
 
 def _holds_out_cases(folder: Folder) -> bool:
-    has_tests = bool(folder.test_cases) or any(case.side == TEST for case in folder.cases)
+    has_tests = bool(folder.test_cases) or any(case.split == Split.TEST for case in folder.cases)
     return has_tests or has_set_aside(folder) or Unused.EXCLUDED in folder.unused.values()
 
 

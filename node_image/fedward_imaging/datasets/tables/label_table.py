@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, Case
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
@@ -37,6 +37,7 @@ from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import CASE, FILE, PATIENT, ROUNDED, UNSPECIFIC, has_role
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 TABLE = "labels.csv"
@@ -638,7 +639,7 @@ def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> froz
         own = folder_split(folders_of(index.root, index.scans[position].files[0]))
         if own == split:
             in_split.add(position)
-        if own != TEST:
+        if own != Split.TEST:
             outside_test.add(position)
     return frozenset(in_split or outside_test)
 
@@ -656,7 +657,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
     if layout.split is not None and layout.targets:
         splits = {row.line: split_in(table, row, layout.split) for row in rows}
         split = _agreed(table, layout, rows, "the split", splits, str)
-    if split and scan.side not in (None, split):
+    if split and scan.split not in (Split.UNDECIDED, split):
         detail = f"{table.title} splits differently in line {rows[0].line} than the dataset's other files"
         raise RefusedError(Reason.MALFORMED, detail, "keep one of the two splits")
     aliases = [row.cells[layout.case] for row in rows]
@@ -666,7 +667,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         scan,
         classes=classes,
         patient=patient or scan.patient,
-        side=split or scan.side,
+        split=Split(split) if split else scan.split,
         lines=tuple(row.line for row in rows),
         table=table.path,
         aliases=tuple(aliases),

@@ -23,6 +23,7 @@ from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.findings import SEE_CHECK, Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
@@ -36,7 +37,7 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
     """
     root = folder.root
     assert root is not None
-    index = RowIndex(root, [replace(case, side=None) for case in folder.cases])
+    index = RowIndex(root, [replace(case, split=Split.UNDECIDED) for case in folder.cases])
     ignored = () if description.tables or description.columns else (RefusedError,)
     try:
         candidates = find_tables(root, files, description, [])
@@ -86,7 +87,7 @@ def read_without_labels(
         As `read_beside_masks`.
     """
     assert folder.root is not None
-    index = RowIndex(folder.root, [replace(case, side=None) for case in folder.cases])
+    index = RowIndex(folder.root, [replace(case, split=Split.UNDECIDED) for case in folder.cases])
     tables = find_tables(folder.root, files, description, []).tables
     folder, proposals = read_beside_masks(folder, files, description)
     used = {table.path for table in folder.tables} if proposals else set()
@@ -115,7 +116,7 @@ def read_beside_classes(
     """
     assert folder.root is not None
     own = {table.path for table in folder.tables}
-    index = RowIndex(folder.root, [replace(case, side=None, lines=(), table=None) for case in folder.cases])
+    index = RowIndex(folder.root, [replace(case, split=Split.UNDECIDED, lines=(), table=None) for case in folder.cases])
     proposals: list[Proposal] = []
     for table in candidates.tables:
         if table.path in own:

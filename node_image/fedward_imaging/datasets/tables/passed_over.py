@@ -20,6 +20,7 @@ from fedward_imaging.datasets.tables.table_search import Candidates, declared_na
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 
@@ -45,7 +46,9 @@ def with_reasons(folder: Folder, candidates: Candidates, wanted: Wanted, descrip
     if description.class_folders or description.tables:
         return folder
     scans = [case for case in folder.cases if case.images]
-    index = RowIndex(folder.root, [replace(case, side=None, lines=(), table=None, classes={}) for case in scans])
+    index = RowIndex(
+        folder.root, [replace(case, split=Split.UNDECIDED, lines=(), table=None, classes={}) for case in scans]
+    )
     known = [case.classes for case in scans]
     others = _other_tables(folder, candidates, wanted)
     reasons = [why for table in others if (why := _why(table, folder, index, known, wanted, description))]

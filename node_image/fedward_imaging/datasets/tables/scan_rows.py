@@ -18,6 +18,7 @@ from fedward_imaging.datasets.tables.table_search import readable_tables, table_
 from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +50,7 @@ def find_scan_rows(
     for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True):
         if case.images:
             # Patients who were joined can each have a row of their own.
-            scan = replace(case, patient=case.declared_patient or patient, side=None, classes={})
+            scan = replace(case, patient=case.declared_patient or patient, split=Split.UNDECIDED, classes={})
             scans.setdefault(case.image_files, scan)
     index = RowIndex(root, list(scans.values()))
     found = []

@@ -23,6 +23,7 @@ from fedward_protocol.datasets.pools import pooled_folders, pooled_name
 from fedward_protocol.findings import SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.tasks import BuiltInTask
 from fedward_protocol.text import listed
 
@@ -110,7 +111,10 @@ def _index(root: Path, folder: Folder, data: Data) -> RowIndex:
     pairs = zip(folder.cases, case_patients(folder, data), strict=True)
     used = [(case, patient) for case, patient in pairs if case.images and not folder.is_unclassified(case)]
     # Patients who were joined can each have a row of their own.
-    scans = [replace(case, patient=case.declared_patient or patient, side=None, classes={}) for case, patient in used]
+    scans = [
+        replace(case, patient=case.declared_patient or patient, split=Split.UNDECIDED, classes={})
+        for case, patient in used
+    ]
     return RowIndex(root, scans)
 
 

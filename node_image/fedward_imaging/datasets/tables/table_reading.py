@@ -34,6 +34,7 @@ from fedward_imaging.datasets.tables.unused_columns import (
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
 from fedward_protocol.findings import SiteFinding
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 
@@ -144,11 +145,13 @@ def read_rows(
     for table, layout in zip(tables, layouts, strict=True):
         is_plain = len(tables) == 1 and is_named_labels(table.path)
         split = None if is_plain else table_split(index.root, table.path)
-        side = cohort_split(split, [*folders_of(index.root, table.path), table.path.stem])
+        of_table = cohort_split(split, [*folders_of(index.root, table.path), table.path.stem])
         joined, selection = join_rows(table, layout, index, description, split)
         selections.append(selection)
         for position, case in enumerate(joined):
-            placed = replace(case, side=case.side or side) if len(tables) > 1 and layout.split is None else case
+            placed = case
+            if of_table and len(tables) > 1 and layout.split is None and case.split is Split.UNDECIDED:
+                placed = replace(case, split=of_table)
             if position >= len(index.scans):
                 cases.append(placed)
             elif case.lines and cases[position].lines:
@@ -167,7 +170,7 @@ def read_rows(
     # The cases also carry what the scans had before, which is not the table's to propose.
     pairs = list(zip_longest(cases, index.scans, fillvalue=Case("", {}, None)))
     patients = [(case, case.patient) for case, scan in pairs if case.patient != scan.patient]
-    splits = [(case, case.side) for case, scan in pairs if case.side != scan.side]
+    splits = [(case, case.split) for case, scan in pairs if case.split != scan.split]
     rank = Rank.LABEL_TABLE if wanted else Rank.FOUND_TABLE
     proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
     proposals += propose(Topic.SPLIT, rank, names, splits if wanted else [])

@@ -17,6 +17,7 @@ from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import CASE, FILE, has_role
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +75,7 @@ def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
     return sorted(paths, key=lambda path: (len(path.parts), position[path]))
 
 
-def table_split(root: Path, path: Path) -> str | None:
+def table_split(root: Path, path: Path) -> Split | None:
     """Return the split that a table is named after, as train.csv and valid/labels.csv are."""
     return folder_split([*folders_of(root, path), path.stem])
 

@@ -22,12 +22,12 @@ from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_node.gateway.updates.weight_sums import Standing
 from fedward_protocol import rpc
 from fedward_protocol.crashes import CrashPlace
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 
 _log = logging.getLogger(__name__)
@@ -132,7 +132,7 @@ class Outgoing:
             hello.training_cases = 0
         if self._hides_validation_cases(hello.validation_cases):
             hello.validation_cases = 0
-        if self._allowance.states_small_test(self._plan) and self._cohorts.is_too_small(self._token, "test"):
+        if self._allowance.states_small_test(self._plan) and self._cohorts.is_too_small(self._token, Split.TEST):
             hello.traits.append(Trait.TEST_TOO_SMALL)
         if self._allowance.states_no_findings:
             self.standing = Standing(received.training_cases, self._states_no_findings(received))
@@ -165,11 +165,11 @@ class Outgoing:
                 return await self._failure(message.failure)
         return None
 
-    def _patients(self, part: Part) -> int:
-        return self._cohorts.patients(self._token, part)
+    def _patients(self, split: Split) -> int:
+        return self._cohorts.patients(self._token, split)
 
     def _states_no_findings(self, received: pb.Hello) -> bool:
-        sizes = (received.training_cases, self._patients("training"))
+        sizes = (received.training_cases, self._patients(Split.TRAINING))
         is_small = any(is_small_group(size, self._token.min_cases) for size in sizes)
         is_claimed = Trait.NO_FINDINGS in received.traits and not is_small and self._cohorts.is_unchanged(self._token)
         return self._quota.states_no_findings(self._token, is_claimed=is_claimed)
@@ -180,14 +180,14 @@ class Outgoing:
         if self._token.hides_training_cases:
             return True
         # Many cases can still be of few patients.
-        return is_small_group(self._patients("training"), self._token.min_cases)
+        return is_small_group(self._patients(Split.TRAINING), self._token.min_cases)
 
     def _hides_validation_cases(self, cases: int) -> bool:
         if is_small_group(cases, self._cohorts.min_count(self._token)):
             return True
         if not self._allowance.has_exact_scores:
             return True  # the number of scored patients leaves only with noise
-        return is_small_group(self._patients("validation"), self._token.min_cases)
+        return is_small_group(self._patients(Split.VALIDATION), self._token.min_cases)
 
     def _progress(self, received: pb.Progress) -> pb.SiteMessage:
         progress = egress.progress(received, self._allowance.exports, self._token.min_cases)
@@ -206,11 +206,11 @@ class Outgoing:
         """Rebuild and audit an evaluation; return None if it must be dropped."""
         # This comes before any check, because a refusal that depends on an exact score would reveal it.
         cases = take_cases(received, self._allowance)
-        part: Part = "test" if received.test else "validation"
-        self._cohorts.cap_counts(received, self._token, part)
-        min_count = self._cohorts.min_count(self._token, part, received)
+        split: Split = Split.TEST if received.test else Split.VALIDATION
+        self._cohorts.cap_counts(received, self._token, split)
+        min_count = self._cohorts.min_count(self._token, split, received)
         evaluation = egress.evaluation(received, min_count, self._plan.evaluation.most_metrics)
-        patients = self._patients(part)
+        patients = self._patients(split)
         evaluations.release(received, evaluation, self._token, self._plan, patients, min_count)
 
         if self._request != _Request(evaluation.model_digest, evaluation.test, evaluation.sample):
@@ -230,7 +230,7 @@ class Outgoing:
         elif evaluation.test and self._allowance.subgroups:
             await self._add_exact_subgroups(evaluation, received.summaries.cases, min_count)
         if evaluation.test:
-            self._cohorts.hide_departures(received, evaluation, self._token, part)
+            self._cohorts.hide_departures(received, evaluation, self._token, split)
         else:
             self._cohorts.protect_validation(
                 received, evaluation, self._token, self._plan, evaluation.model_digest, is_sample=evaluation.sample
@@ -242,7 +242,7 @@ class Outgoing:
             self._token,
             round=evaluation.round,
             model=evaluation.model_digest.hex(),
-            split=part,
+            split=split,
             seconds=evaluation.evaluate_seconds,
             metrics=evaluations.metric_facts(evaluation.metrics),
             **evaluations.summary_facts(evaluation, self._plan),

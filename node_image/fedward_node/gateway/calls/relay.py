@@ -41,6 +41,7 @@ from fedward_protocol.pki import Certificate, Identity, ca_keys
 from fedward_protocol.plan import JobIdentity, Plan, explain_unreadable
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.releases import find_skew
+from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 
@@ -102,7 +103,7 @@ def check_training_size(token: JobToken, cases: int, cohorts: Cohorts) -> None:
     Raises:
         RefusedError: TOO_FEW_CASES.
     """
-    patients = cohorts.patients(token, "training")
+    patients = cohorts.patients(token, Split.TRAINING)
     for size, unit in ((cases, "cases"), (patients, "patients")):
         if is_small_group(size, token.min_cases):
             raise RefusedError(Reason.TOO_FEW_CASES, f"{size} training {unit}, minCases is {token.min_cases}")

@@ -48,6 +48,7 @@ from fedward_protocol.plan import Encoding, Filter, Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.composition import round_cost
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.tensors import (
     BlockSource,
     Compression,
@@ -162,9 +163,9 @@ class Submissions:
         cases = take_cases(received.report, allowance)
 
         self._cohorts.cap_counts(received.report, token)
-        min_count = self._cohorts.min_count(token, "validation", received.report)
+        min_count = self._cohorts.min_count(token, Split.VALIDATION, received.report)
         header = egress.header(received, min_count, plan.evaluation.most_metrics)
-        patients = self._cohorts.patients(token, "validation")
+        patients = self._cohorts.patients(token, Split.VALIDATION)
         evaluations.release(received.report, header.report, token, plan, patients, min_count)
         loss = egress.privacy_loss(received)
 

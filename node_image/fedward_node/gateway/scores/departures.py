@@ -18,19 +18,20 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedward_node.gateway.scores.evaluations import Report, metric_facts
-from fedward_protocol.datasets.cohort import Cohort, Part
+from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.held_out import altered_cases
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.splits import Split
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class PartSize:
+class SplitSize:
     """The size of one split (training, validation or test) of a job's cohort, and whether patients have opted out.
 
     Attributes:
@@ -56,10 +57,10 @@ class PartSize:
     altered: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, cohort: Cohort, part: Part) -> PartSize:
-        has_departures = any(member.has_left and member.part == part for member in cohort.members)
+    def of(cls, cohort: Cohort, split: Split) -> SplitSize:
+        has_departures = any(member.has_left and member.split == split for member in cohort.members)
         is_whole = not cohort.changes.missing and not any(member.has_left for member in cohort.members)
-        counts = Counter(member.patient for member in cohort.members if member.part == part and not member.has_left)
+        counts = Counter(member.patient for member in cohort.members if member.split == split and not member.has_left)
         by_patient = tuple(sorted(counts.values(), reverse=True)) if cohort.members else None
         is_corrected = bool(cohort.changes.changed_scans or cohort.changes.changed_labels)
         # A stored cohort may name no cases. The counts show its missing ones, but not its corrected ones.
@@ -72,7 +73,7 @@ class PartSize:
             cases=counts.total(),
             cases_by_patient=by_patient,
             is_cohort_corrected=is_corrected,
-            altered=tuple(member.case for member in cohort.members if member.part == part and member.case in altered),
+            altered=tuple(member.case for member in cohort.members if member.split == split and member.case in altered),
         )
 
     def count_for(self, patients: int, total: int) -> int:
@@ -98,7 +99,14 @@ class Departures:
         self._folder = state / "scored"
 
     def hide(
-        self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize, *, is_sample: bool = False
+        self,
+        received: Report,
+        leaving: Report,
+        token: JobToken,
+        split: Split,
+        size: SplitSize,
+        *,
+        is_sample: bool = False,
     ) -> None:
         """Remove the scores from a message if the split's patients have changed since the split was first scored.
 
@@ -112,7 +120,7 @@ class Departures:
         if not received.metrics and not received.summaries.histograms:
             return
         cases = max((each.cases for each in received.summaries.moments.values()), default=0)
-        record = self._record(token.job.uid, part)
+        record = self._record(token.job.uid, split)
         if not (record.exists() or size.patients):
             return
         stored = json.loads(record.read_text()) if record.exists() else {}
@@ -133,20 +141,20 @@ class Departures:
         # A validation of all patients has lost some if it covers fewer cases than the sample did.
         is_doubtful = is_sample or cases < first.get("sampled", 0)
         if has_changed or (is_doubtful and size.missing != first["missing"]):
-            _log.warning("the %s patients have changed, so their exact scores stay at the site", part)
+            _log.warning("the %s patients have changed, so their exact scores stay at the site", split)
             leaving.ClearField("metrics")
             leaving.ClearField("summaries")
             leaving.metrics[WITHHELD].SetInParent()
 
-    def has_scored(self, job: str, part: Part) -> bool:
+    def has_scored(self, job: str, split: Split) -> bool:
         """Return whether the job with this uid has reported exact scores of a split."""
-        return self._record(job, part).exists()
+        return self._record(job, split).exists()
 
-    def _record(self, job: str, part: Part) -> Path:
-        return self._folder / f"{hashlib.sha256(job.encode()).hexdigest()[:32]}.{part}"
+    def _record(self, job: str, split: Split) -> Path:
+        return self._folder / f"{hashlib.sha256(job.encode()).hexdigest()[:32]}.{split}"
 
 
-def _identify_content(received: Report, size: PartSize) -> str:
+def _identify_content(received: Report, size: SplitSize) -> str:
     """Return a digest that differs if a split's scans or labels do. It is empty while they are those of the start."""
     if not size.altered:
         return ""
@@ -159,7 +167,7 @@ def _identify_content(received: Report, size: PartSize) -> str:
     return digest.hexdigest()
 
 
-def _may_check_differ_by_few(leaving: Report, size: PartSize, min_cases: int) -> bool:
+def _may_check_differ_by_few(leaving: Report, size: SplitSize, min_cases: int) -> bool:
     """Return whether a message's label check can differ from an earlier one by a small group of patients."""
     if not size.is_cohort_whole:
         return True

@@ -14,6 +14,7 @@ from fedward_node.gateway.scores.evaluations import Report
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.files import write_file
 from fedward_protocol.scores.overall import WITHHELD
+from fedward_protocol.splits import Split
 
 _CORRECTIONS = "corrections"
 _ABSENCES = "absences"
@@ -27,9 +28,9 @@ class Revisions:
 
     def follow(self, job: str, before: Cohort, now: Cohort) -> None:
         """Count a change of a job's cohort if it concerns the validation cases."""
-        if now.has_corrections_since(before, "validation"):
+        if now.has_corrections_since(before, Split.VALIDATION):
             self.add_correction(job)
-        elif now.has_other_cases_than(before, "validation"):
+        elif now.has_other_cases_than(before, Split.VALIDATION):
             self._add(job, _ABSENCES)
 
     def add_correction(self, job: str) -> None:

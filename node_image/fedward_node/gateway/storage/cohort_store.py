@@ -15,6 +15,7 @@ from fedward_protocol.datasets.cohort import Cohort, CohortRecord, PatientUse
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.cohort_search import CohortIndex, Person
 from fedward_protocol.files import write_file
+from fedward_protocol.splits import Split
 
 
 class CohortStore:
@@ -90,10 +91,10 @@ class CohortStore:
         for record in self.records():
             members = self.cohort(record.job.uid).members
             patients = people.get(record.dataset, Person()).among(members)
-            counts = Counter((each.part, each.has_left) for each in members if each.patient in patients)
-            for (part, has_left), cases in counts.items():
-                if part != "unused":
-                    yield PatientUse(record=record, part=part, cases=cases, has_left=has_left)
+            counts = Counter((each.split, each.has_left) for each in members if each.patient in patients)
+            for (split, has_left), cases in counts.items():
+                if split != Split.UNUSED:
+                    yield PatientUse(record=record, split=split, cases=cases, has_left=has_left)
 
     def _path(self, job: str, kind: str) -> Path:
         # The uid comes from the hub, so it is not used as a file name.

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from fedward_node.gateway.audit_log.audit import JobAudit
-from fedward_node.gateway.scores.departures import Departures, PartSize
+from fedward_node.gateway.scores.departures import Departures, SplitSize
 from fedward_node.gateway.scores.evaluations import Report
 from fedward_node.gateway.scores.revisions import Revisions
 from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean, sample_weight
@@ -20,11 +20,12 @@ from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
 from fedward_node.gateway.storage.study_cohorts import StudyCohorts
 from fedward_node.gateway.storage.study_subgroups import StudySubgroups
-from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part
+from fedward_protocol.datasets.cohort import MOST_NBYTES, Cohort, CohortRecord, Member
 from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import USED_SPLITS, Split
 from fedward_protocol.stripped_copies import digests_of_copies
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -43,7 +44,7 @@ class Cohorts:
         self._departures = Departures(state)
         self.revisions = Revisions(state)
         self._remainders = Remainders(state)
-        self._sizes: dict[str, dict[Part, PartSize]] = {}
+        self._sizes: dict[str, dict[Split, SplitSize]] = {}
         self._announced: dict[str, int] = {}
 
     async def read(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> Cohort:
@@ -86,8 +87,8 @@ class Cohorts:
             "cohort",
             token,
             digest=cohort.digest(),
-            patients={part: cohort.patients(part) for part in USED_PARTS},
-            cases={part: cohort.cases(part) for part in USED_PARTS},
+            patients={split: cohort.patients(split) for split in USED_SPLITS},
+            cases={split: cohort.cases(split) for split in USED_SPLITS},
             left=cohort.patients_who_left(),
             continues=list(record.continues),
             **asdict(cohort.changes),
@@ -100,34 +101,34 @@ class Cohorts:
         await asyncio.to_thread(self._store.change_cohort, token.job.uid, lambda stored: stored.updated_by(cohort))
         self._sizes.pop(token.job.uid, None)
 
-    def patients(self, token: JobToken, part: Part) -> int:
+    def patients(self, token: JobToken, split: Split) -> int:
         """Return the number of patients in one split of a job's cohort; 0 if the job has no cohort."""
-        return self._size(token, part).patients
+        return self._size(token, split).patients
 
-    def is_too_small(self, token: JobToken, part: Part) -> bool:
+    def is_too_small(self, token: JobToken, split: Split) -> bool:
         """Return whether a job has a cohort in which this split has fewer than `minCases` patients, or none."""
-        size = self._size(token, part)
+        size = self._size(token, split)
         return size.cases_by_patient is not None and size.patients < token.min_cases
 
     def is_unchanged(self, token: JobToken) -> bool:
         """Return whether a job's cases, scans and labels are all those with which it began."""
-        size = self._size(token, "training")
+        size = self._size(token, Split.TRAINING)
         return size.is_cohort_whole and not size.is_cohort_corrected
 
     def announce(self, token: JobToken, validation_cases: int) -> None:
         """Remember the number of validation cases that a trainer has reported when it connected."""
         self._announced[token.job.uid] = validation_cases
 
-    def cap_counts(self, received: Report, token: JobToken, part: Part = "validation") -> None:
-        """Lower each metric's count in a trainer's message to at most the number of cases in the split `part`.
+    def cap_counts(self, received: Report, token: JobToken, split: Split = Split.VALIDATION) -> None:
+        """Lower each metric's count in a trainer's message to at most the number of cases in the split `split`.
 
         The message is changed in place, and the means keep their values. Without this, a program that counts labels or
         voxels would pass the check of `minCases` with too few patients. A program may cut a validation case into
         slices, so the number of cases that it reported when it connected is accepted too. Messages with statistics of
         single cases stay as they are, because they count their own patients.
         """
-        announced = self._announced_in(token, part)
-        most = max(self._size(token, part).cases, announced)
+        announced = self._announced_in(token, split)
+        most = max(self._size(token, split).cases, announced)
         if not most or received.summaries.moments:
             return
         largest = max((mean.count for mean in received.metrics.values()), default=0)
@@ -139,26 +140,26 @@ class Cohorts:
                 mean.sum *= count / mean.count
                 mean.count = count
 
-    def min_count(self, token: JobToken, part: Part = "validation", received: Report | None = None) -> int:
-        """Return the smallest count with which a score of the split `part` may leave the site.
+    def min_count(self, token: JobToken, split: Split = Split.VALIDATION, received: Report | None = None) -> int:
+        """Return the smallest count with which a score of the split `split` may leave the site.
 
         This is the policy's `minCases`, converted into what the trainer counts: patients, cases or slices. `received`
         is the trainer's message with scores. Its numbers of patients are trusted only up to the number in the cohort.
         """
-        size = self._size(token, part)
+        size = self._size(token, split)
         if received is None or not (received.summaries.moments or received.summaries.histograms):
-            return size.count_for(token.min_cases, self._announced_in(token, part))
+            return size.count_for(token.min_cases, self._announced_in(token, split))
         claimed = max((each.patients for each in received.summaries.moments.values()), default=0)
         is_plausible = size.patients >= max(claimed, 1)
         return token.min_cases if is_plausible else size.count_for(token.min_cases, claimed)
 
-    def hide_departures(self, received: Report, leaving: Report, token: JobToken, part: Part) -> None:
+    def hide_departures(self, received: Report, leaving: Report, token: JobToken, split: Split) -> None:
         """Remove the exact scores from the outgoing message `leaving` if they could reveal a patient who has left.
 
-        That is so if the patients of the split `part` have changed since its first scores were sent to the hub.
+        That is so if the patients of the split `split` have changed since its first scores were sent to the hub.
         `received` is the trainer's original message.
         """
-        self._departures.hide(received, leaving, token, part, self._size(token, part))
+        self._departures.hide(received, leaving, token, split, self._size(token, split))
 
     def protect_validation(
         self, received: Report, leaving: Report, token: JobToken, plan: Plan, model_digest: bytes, *, is_sample: bool
@@ -167,17 +168,17 @@ class Cohorts:
 
         Two validations can differ by the patients who have left, and by those outside the site's sample.
         """
-        size = self._size(token, "validation")
+        size = self._size(token, Split.VALIDATION)
         if is_sample:
-            all_cases = self._announced_in(token, "validation") or size.cases or 1
+            all_cases = self._announced_in(token, Split.VALIDATION) or size.cases or 1
             if plan.data.classifies_patients:
                 all_cases = size.patients or 1  # a site with more scans of each patient must not weigh more
             weight = sample_weight(received, leaving, plan.evaluation.metric, all_cases, token.min_cases)
             reduce_to_mean(leaving, plan.evaluation.metric, weight)
-        self._departures.hide(received, leaving, token, "validation", size, is_sample=is_sample)
+        self._departures.hide(received, leaving, token, Split.VALIDATION, size, is_sample=is_sample)
         if plan.compares_on_samples:
             coverage = Coverage.of(received, plan.evaluation.metric, model_digest, is_sample=is_sample)
-            self._remainders.hide(leaving, coverage, token, self.min_count(token, "validation", received))
+            self._remainders.hide(leaving, coverage, token, self.min_count(token, Split.VALIDATION, received))
 
     def note_use(self, token: JobToken) -> None:
         """Record that a job is still running. The retention period of its data begins only after its last use."""
@@ -188,17 +189,17 @@ class Cohorts:
         if model.round > 0 and (record := self._store.record(token.job.uid)):
             self._store.write_record(record.model_copy(update={"model": model.digest.hex()}))
 
-    def _announced_in(self, token: JobToken, part: Part) -> int:
-        return self._announced.get(token.job.uid, 0) if part == "validation" else 0
+    def _announced_in(self, token: JobToken, split: Split) -> int:
+        return self._announced.get(token.job.uid, 0) if split == Split.VALIDATION else 0
 
-    def _size(self, token: JobToken, part: Part) -> PartSize:
+    def _size(self, token: JobToken, split: Split) -> SplitSize:
         if token.job.uid not in self._sizes:
             self._sizes[token.job.uid] = self._sizes_of(token, self._store.cohort(token.job.uid))
-        return self._sizes[token.job.uid][part]
+        return self._sizes[token.job.uid][split]
 
-    def _sizes_of(self, token: JobToken, cohort: Cohort) -> dict[Part, PartSize]:
+    def _sizes_of(self, token: JobToken, cohort: Cohort) -> dict[Split, SplitSize]:
         changed = self._studies.least_change_of_training(token, cohort)
-        return {part: replace(PartSize.of(cohort, part), changed_in_study=changed) for part in USED_PARTS}
+        return {split: replace(SplitSize.of(cohort, split), changed_in_study=changed) for split in USED_SPLITS}
 
     def _read(self, token: JobToken, initial: str, ancestors: Collection[str]) -> Cohort:
         cohort = self._store.cohort(token.job.uid)

@@ -14,16 +14,12 @@ from pydantic import TypeAdapter
 
 from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_node.gateway.storage.lost_cohorts import LostCohorts
-from fedward_protocol.datasets.cohort import Cohort, Part
-from fedward_protocol.datasets.held_out import (
-    HELD_OUT_PARTS,
-    count_differing_patients,
-    held_out_digest,
-    is_held_out_intact,
-)
+from fedward_protocol.datasets.cohort import Cohort
+from fedward_protocol.datasets.held_out import count_differing_patients, held_out_digest, is_held_out_intact
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken, StudyScope
+from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +82,7 @@ class StudyCohorts:
         for job in study.jobs if study else ():
             if job == token.job.uid:
                 break
-            counts |= _differences(cohort, self._store.cohort(job), "training")
+            counts |= _differences(cohort, self._store.cohort(job), Split.TRAINING)
         return min(counts - {0}, default=0)
 
     def _has_unreviewed_predecessor(self, token: JobToken, scope: StudyScope, cohort: Cohort) -> bool:
@@ -103,7 +99,9 @@ class StudyCohorts:
             if record.fixed_at < scope.since:
                 continue
             other = self._store.cohort(record.job.uid)
-            if other.members and any(_differs_by_few(cohort, other, part, token.min_cases) for part in HELD_OUT_PARTS):
+            if other.members and any(
+                _differs_by_few(cohort, other, split, token.min_cases) for split in HELD_OUT_SPLITS
+            ):
                 return True
         return False
 
@@ -132,12 +130,12 @@ class StudyCohorts:
         return self._folder / f"{name}.study.json"
 
 
-def _differs_by_few(cohort: Cohort, earlier: Cohort, part: Part, min_cases: int) -> bool:
-    return any(is_small_group(count, min_cases) for count in _differences(cohort, earlier, part))
+def _differs_by_few(cohort: Cohort, earlier: Cohort, split: Split, min_cases: int) -> bool:
+    return any(is_small_group(count, min_cases) for count in _differences(cohort, earlier, split))
 
 
-def _differences(cohort: Cohort, earlier: Cohort, part: Part) -> set[int]:
+def _differences(cohort: Cohort, earlier: Cohort, split: Split) -> set[int]:
     """Return by how many patients a split differs from an earlier job's, at that job's start and at its end."""
     members = tuple(replace(member, has_left=False) for member in earlier.members)
     at_start = replace(earlier, members=members, altered=())
-    return {count_differing_patients(cohort, each, part) for each in (earlier, at_start)}
+    return {count_differing_patients(cohort, each, split) for each in (earlier, at_start)}

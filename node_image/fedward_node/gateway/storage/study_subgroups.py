@@ -12,6 +12,7 @@ from fedward_node.gateway.scores.single_cases import Cases
 from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
+from fedward_protocol.splits import Split
 
 
 class StudySubgroups:
@@ -27,7 +28,7 @@ class StudySubgroups:
         groups = [(each.column, each.value, each.members.tolist()) for each in cases.subgroups(allowance.subgroups)]
         # Once these fingerprints are erased, nobody can find the patients' groups by trying them all.
         members = self._cohorts.cohort(token.job.uid).members
-        scans = sorted(each.image for each in members if each.part == "test" and not each.has_left)
+        scans = sorted(each.image for each in members if each.split == Split.TEST and not each.has_left)
         digest = hashlib.sha256(json.dumps([groups, scans]).encode()).hexdigest()
         own = self._record_of_groups(token.job.uid)
         if not own.exists():
@@ -36,7 +37,7 @@ class StudySubgroups:
             return True
         approved = self._record_of_groups(token.study.job)
         if not approved.exists():
-            if self._departures.has_scored(token.study.job, "test"):
+            if self._departures.has_scored(token.study.job, Split.TEST):
                 return False  # scores have left for groups that were not recorded
             write_file(approved, digest)
         return approved.read_text() == digest

@@ -9,17 +9,18 @@ from typing import Any
 from monai.bundle.config_parser import ConfigParser
 from monai.data.dataset import Dataset
 
+from fedward.cases import by_split
 from fedward.declarations import Declarations
 from fedward.given_cases import files_of
 from fedward.job_file import Job
-from fedward.splits import by_part, is_external, place
+from fedward.splits import is_external, place
 from fedward.withdrawals import not_enforceable
 from fedward_imaging.programs.declarations import read_declarations
-from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.opt_out_matching import Doubt
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 _FOUND = "fedward_found_"
 _USED = "fedward_used_"
@@ -43,12 +44,12 @@ class CaseLists:
     def __init__(self, config: ConfigParser, trainer: str, evaluator: str) -> None:
         self._config = config
         self._not_applied: Declarations | None = None
-        engines: dict[Part, str] = {"training": trainer, "validation": evaluator}
-        keys = {part: _list_key(config, engine) for part, engine in engines.items() if engine}
+        engines: dict[Split, str] = {Split.TRAINING: trainer, Split.VALIDATION: evaluator}
+        keys = {split: _list_key(config, engine) for split, engine in engines.items() if engine}
         are_separate = all(keys.values()) and len(set(keys.values())) == len(keys)
         self._keys = keys if are_separate else {}
-        for part, key in self._keys.items():
-            config.update({_FOUND + part: config[key], _USED + part: f"@{_FOUND}{part}", key: f"@{_USED}{part}"})
+        for split, key in self._keys.items():
+            config.update({_FOUND + split: config[key], _USED + split: f"@{_FOUND}{split}", key: f"@{_USED}{split}"})
 
     def are_used_by(self, key: str) -> bool:
         """Return whether the configuration entry `key` refers, even indirectly, to the training or validation cases."""
@@ -66,27 +67,27 @@ class CaseLists:
             RefusedError: an opt-out cannot be enforced, or no case is left.
         """
         root = job.folders[0]
-        found = {part: self._config.get_parsed_content(_FOUND + part) for part in self._keys}
+        found = {split: self._config.get_parsed_content(_FOUND + split) for split in self._keys}
         are_lists = bool(found) and all(isinstance(each, list | tuple) for each in found.values())
         if not (are_lists and all(files_of(case, root) for each in found.values() for case in each)):
             self._not_applied = read_declarations(root, Data.model_validate(job.plan["data"]))
             _check_no_opt_outs(self._not_applied)
             return
         if is_external(job):
-            found = {"validation": found.get("validation", [])}
+            found = {Split.VALIDATION: found.get(Split.VALIDATION, [])}
         cases = [case for each in found.values() for case in each]
         if not cases:
             raise RefusedError(Reason.DATASET_EMPTY, "the bundle finds no case in the dataset's folder")
-        proposed = [part for part, each in found.items() for _ in each]
-        split = by_part(cases, _without_repeats(cases, proposed, place(cases, None, job, proposed).parts))
+        proposed = [split for split, each in found.items() for _ in each]
+        lists = by_split(cases, _without_repeats(cases, proposed, place(cases, None, job, proposed).splits))
         # An external site builds the trainer too, but never runs it.
-        used = {"training": split.training, "validation": split.validation}
+        used = {Split.TRAINING: lists.training, Split.VALIDATION: lists.validation}
         if is_external(job):
-            used = dict.fromkeys(used, split.test)
-        if not used["training"]:
+            used = dict.fromkeys(used, lists.test)
+        if not used[Split.TRAINING]:
             raise RefusedError(Reason.DATASET_EMPTY, "the hospital's declarations leave the bundle no training case")
-        for part in self._keys:
-            self._config.ref_resolver.resolved_content[_USED + part] = used[part]
+        for split in self._keys:
+            self._config.ref_resolver.resolved_content[_USED + split] = used[split]
 
     def check_engines(self, engines: Iterable[Any], job: Job) -> RefusedError | None:
         """Refuse a bundle whose data loaders contain cases that the hospital has excluded or reserved for tests.
@@ -105,8 +106,8 @@ class CaseLists:
         loaders = [getattr(engine, "data_loader", None) for engine in engines]
         cases = [case for loader in loaders for case in _cases_in(getattr(loader, "dataset", None))]
         found = [declarations.find(case) for case in cases]
-        held_out = () if is_external(job) else ("test", "unused")
-        if any(each and (each.is_excluded or each.part in held_out) for each in found):
+        held_out = () if is_external(job) else (Split.TEST, Split.UNUSED)
+        if any(each and (each.is_excluded or each.split in held_out) for each in found):
             raise RefusedError(
                 Reason.DATASET_UNREADABLE,
                 "the bundle would use cases that the hospital holds out for tests or has set aside",
@@ -128,14 +129,16 @@ def _cases_in(dataset: Any) -> list[Any]:
     return _cases_in(dataset.data) if isinstance(dataset, Dataset) else [None]
 
 
-def _without_repeats(cases: list[Any], proposed: list[Part], parts: list[Part]) -> list[Part]:
-    """Return each case's split from `parts`, but "unused" for a validation case that the bundle also trains on.
+def _without_repeats(cases: list[Any], proposed: list[Split], splits: list[Split]) -> list[Split]:
+    """Return each case's split from `splits`, but UNUSED for a validation case that the bundle also trains on.
 
     `proposed` has the split in which the bundle itself lists each case.
     """
-    training = set(map(repr, by_part(cases, proposed).training))
-    triples = zip(cases, proposed, parts, strict=True)
-    return ["unused" if own == "validation" and repr(case) in training else part for case, own, part in triples]
+    training = set(map(repr, by_split(cases, proposed).training))
+    triples = zip(cases, proposed, splits, strict=True)
+    return [
+        Split.UNUSED if own == Split.VALIDATION and repr(case) in training else split for case, own, split in triples
+    ]
 
 
 def _list_key(config: ConfigParser, engine: str) -> str:

@@ -6,10 +6,10 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Generic, TypeVar
 
 import fedward
-from fedward_imaging.datasets.cases import VALIDATION
 from fedward_imaging.datasets.job_cases import Listed
 from fedward_protocol.datasets.validation_sample import sampled_patients
 from fedward_protocol.plan import Plan
+from fedward_protocol.splits import Split
 
 T = TypeVar("T")
 
@@ -31,7 +31,7 @@ class ValidationCases(Generic[T]):
         min_cases: int,
         classes_of: Callable[[T], Iterable[Hashable]] = lambda _: (),
     ) -> None:
-        self._all = [each for each in cases if each.split == VALIDATION]
+        self._all = [each for each in cases if each.split == Split.VALIDATION]
         classes: dict[str, set[Hashable]] = {}
         for each in self._all:
             classes.setdefault(each.patient, set()).update(classes_of(each.kept))

@@ -14,7 +14,6 @@ from fedward.job_file import Job
 from fedward_cli.data.pooling import Member, members_of, write_pool
 from fedward_cli.errors import InputError
 from fedward_cli.folders.synthetic import is_synthetic, mark_synthetic
-from fedward_imaging.datasets.cases import SPLITS
 from fedward_imaging.datasets.opening import find_labels
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.subgroups import read_subgroups
@@ -31,6 +30,7 @@ from fedward_protocol.datasets.pools import POOL_FILE
 from fedward_protocol.plan import Data, Evaluation, Training
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import USED_SPLITS
 from fedward_protocol.tasks import task_of_job
 
 NAMES = [f"Meier{number}_{visit}" for number in range(6) for visit in "ab"]
@@ -111,9 +111,9 @@ def test_a_pool_has_the_cases_patients_splits_and_voxels_of_its_sites(request, t
     sites, plan = request.getfixturevalue(fixture), plan_with(data)
     expected = one_by_one(sites, plan)
 
-    members = write_pool(tmp_path / "pool", sites, selection_of(plan), SPLITS)
+    members = write_pool(tmp_path / "pool", sites, selection_of(plan), USED_SPLITS)
 
-    assert {case[0] for case in expected.values()} == set(SPLITS)
+    assert {case[0] for case in expected.values()} == set(USED_SPLITS)
     assert cases_in(tmp_path / "pool", plan) == expected
     assert list(members.values()) == members_of(sites, selection_of(plan))
     assert {name: (each.split, f"{each.site}/{each.patient}") for name, each in members.items()} == {
@@ -147,7 +147,7 @@ def test_a_test_patient_without_a_finding_is_scored_although_all_masks_of_the_po
 
 def test_the_statistics_of_a_pool_cover_every_site(sites, tmp_path):
     plan = plan_with(SEGMENTATION)
-    members = write_pool(tmp_path / "pool", sites, selection_of(plan), SPLITS).values()
+    members = write_pool(tmp_path / "pool", sites, selection_of(plan), USED_SPLITS).values()
     measured = [each for each in members if each.split != "test"]
 
     found = survey(tmp_path / "pool", may_lack_channels=True)
@@ -164,7 +164,7 @@ def test_the_statistics_of_a_pool_cover_every_site(sites, tmp_path):
 
 def test_a_pool_of_pictures_is_grey_and_has_one_spelling_and_the_subgroups_of_its_sites(picture_sites, tmp_path):
     plan = plan_with(CLASSIFICATION)
-    write_pool(tmp_path / "pool", picture_sites, selection_of(plan), SPLITS)
+    write_pool(tmp_path / "pool", picture_sites, selection_of(plan), USED_SPLITS)
 
     statistics = survey(tmp_path / "pool", targets={"label": ()}).statistics
     groups = read_subgroups(tmp_path / "pool", plan.data, {"sex": ["F", "M"]}).of_cases
@@ -176,7 +176,7 @@ def test_a_pool_of_pictures_is_grey_and_has_one_spelling_and_the_subgroups_of_it
 
 def test_what_a_site_excludes_later_leaves_the_pool_and_its_cohort(sites, tmp_path, monkeypatch):
     plan, pool, cohort = plan_with(SEGMENTATION), tmp_path / "pool", CohortFolder(tmp_path / "cohort")
-    write_pool(pool, sites, selection_of(plan), SPLITS)
+    write_pool(pool, sites, selection_of(plan), USED_SPLITS)
     cohort.path.mkdir()
     cohort.data.write_text(str(pool))
     cohort.key.write_bytes(b"k" * 32)
@@ -200,19 +200,22 @@ def test_what_a_site_excludes_later_leaves_the_pool_and_its_cohort(sites, tmp_pa
 
 def test_a_pool_is_one_file_without_names_that_is_written_again_only_if_it_changes(sites, tmp_path):
     selection, file = selection_of(plan_with(SEGMENTATION)), tmp_path / "pool" / POOL_FILE
-    first = write_pool(file.parent, sites, selection, SPLITS)
+    first = write_pool(file.parent, sites, selection, USED_SPLITS)
     written = file.stat()
 
-    assert write_pool(file.parent, dict(reversed(sites.items())), selection, SPLITS) == first
+    assert write_pool(file.parent, dict(reversed(sites.items())), selection, USED_SPLITS) == first
     assert (list(file.parent.iterdir()), file.stat().st_ino) == ([file], written.st_ino)
     assert "Meier" not in file.read_text()
 
     (sites["west"] / "opt-out.txt").write_text("Meier5")
-    assert first.keys() - write_pool(file.parent, sites, selection, SPLITS).keys() == {"west/Meier5_a", "west/Meier5_b"}
+    assert first.keys() - write_pool(file.parent, sites, selection, USED_SPLITS).keys() == {
+        "west/Meier5_a",
+        "west/Meier5_b",
+    }
 
 
 def test_a_pool_is_synthetic_only_if_all_its_sites_are(sites, tmp_path):
-    write_pool(tmp_path / "pool", sites, selection_of(plan_with(SEGMENTATION)), SPLITS)
+    write_pool(tmp_path / "pool", sites, selection_of(plan_with(SEGMENTATION)), USED_SPLITS)
     for root in sites.values():
         assert not is_synthetic(tmp_path / "pool")
         mark_synthetic(root)
@@ -225,17 +228,17 @@ def test_what_cannot_be_pooled_is_refused(tmp_path):
         write(flat / f"images/{number}.png")
         write(flat / f"masks/{number}.png", np.pad(np.full((8, 16), 255, np.uint8), 8))
     other = nnunet(tmp_path / "other", channel_names={0: "MR"})
-    write_pool(pool, {"north": north}, Selection(), SPLITS)
+    write_pool(pool, {"north": north}, Selection(), USED_SPLITS)
 
     for out, sites, splits, cause in [
-        (pool, {"north": north, "flat": flat}, SPLITS, "2D images at flat"),
-        (pool, {"north": north, "other": other}, SPLITS, "share no channel"),
+        (pool, {"north": north, "flat": flat}, USED_SPLITS, "2D images at flat"),
+        (pool, {"north": north, "other": other}, USED_SPLITS, "share no channel"),
         (pool, {"north": north}, ["test"], "no site has a case"),
-        (pool, {"North": north}, SPLITS, "North: is not a valid site name"),
-        (pool, {"north": tmp_path / "nowhere"}, SPLITS, "missing or empty"),
-        (tmp_path / "second", {"north": pool}, SPLITS, "is a pool"),
-        (other, {"north": north}, SPLITS, "holds other files"),
-        (north / "pool", {"north": north}, SPLITS, "lies in the dataset"),
+        (pool, {"North": north}, USED_SPLITS, "North: is not a valid site name"),
+        (pool, {"north": tmp_path / "nowhere"}, USED_SPLITS, "missing or empty"),
+        (tmp_path / "second", {"north": pool}, USED_SPLITS, "is a pool"),
+        (other, {"north": north}, USED_SPLITS, "holds other files"),
+        (north / "pool", {"north": north}, USED_SPLITS, "lies in the dataset"),
     ]:
         with pytest.raises(InputError, match=cause):
             write_pool(out, sites, Selection(), splits)
@@ -246,7 +249,7 @@ def test_what_cannot_be_pooled_is_refused(tmp_path):
 
 def test_a_hospital_does_not_follow_a_pool_to_other_folders(tmp_path, monkeypatch):
     pool = tmp_path / "pool"
-    write_pool(pool, {"north": nnunet(tmp_path / "north")}, Selection(), SPLITS)
+    write_pool(pool, {"north": nnunet(tmp_path / "north")}, Selection(), USED_SPLITS)
     (tmp_path / "plan.json").write_bytes(make_plan().canonical())
     (tmp_path / "message").touch()
     monkeypatch.setenv(TERMINATION_LOG, str(tmp_path / "message"))
@@ -267,7 +270,7 @@ def test_a_pool_warns_of_empty_masks_only_at_sites_that_declare_no_healthy_patie
     sites = {name: nnunet(tmp_path / name, **more) for name, more in (("north", of_north), ("south", HEALTHY))}
     for root in sites.values():
         save(root / "labelsTr/case0.nii.gz", boxes())
-    write_pool(tmp_path / "pool", sites, Selection(), SPLITS)
+    write_pool(tmp_path / "pool", sites, Selection(), USED_SPLITS)
 
     notices = survey(tmp_path / "pool").notices
 
@@ -278,6 +281,6 @@ def test_a_pool_of_declared_healthy_patients_lacks_no_label(tmp_path):
     root = nnunet(tmp_path / "north", **HEALTHY)
     for mask in (root / "labelsTr").iterdir():
         save(mask, boxes())
-    write_pool(tmp_path / "pool", {"north": root}, Selection(), SPLITS)
+    write_pool(tmp_path / "pool", {"north": root}, Selection(), USED_SPLITS)
 
     assert not {"LabelMapEmpty", "LabelNeverDrawn"} & {each.code for each in survey(tmp_path / "pool").notices}

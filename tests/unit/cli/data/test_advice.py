@@ -77,7 +77,7 @@ def test_the_line_for_other_names_lets_a_model_score_all_cases(tmp_path, own, pl
     paste(root, refusal(root, plan), key, *choices)
 
     assert compare_with_model(root, plan) == []
-    assert len(survey(root, plan.data, targets=plan.data.wanted_classes, is_external=True).sides) == 6
+    assert len(survey(root, plan.data, targets=plan.data.wanted_classes, is_external=True).cases_used) == 6
 
 
 @pytest.mark.parametrize(("declared", "stored"), [(1, 1), (1, 255), ("#ff0000", (255, 0, 0))])
@@ -138,7 +138,7 @@ def test_a_copy_of_the_scan_for_each_lesion_is_one_patient_and_no_fault(tmp_path
 
     found, advice = check(root, **LESIONS)
 
-    assert (len(found.sides), found.patients) == (7, 6)
+    assert (len(found.cases_used), found.patients) == (7, 6)
     assert ("CasesRepeated" in advice) == is_same_lesion
     assert "--lesion" in check(root, targets=LESIONS["targets"])[1]["CasesRepeated"]
 
@@ -159,7 +159,7 @@ def test_a_chosen_fold_validates_without_a_warning(tmp_path):
     found, advice = check(with_published_folds(tmp_path, validationFold=3))
 
     assert "SplitNotApplied" not in advice
-    assert [case.name for case, split in found.sides if split == "validation"] == ["p2", "p5", "p8"]
+    assert [case.name for case, split in found.cases_used if split == "validation"] == ["p2", "p5", "p8"]
 
 
 @pytest.mark.parametrize(("own", "code"), [({}, "SplitNotApplied"), ({"validationFold": 3}, "CasesLeftOut")])
@@ -172,7 +172,7 @@ def test_the_advice_of_a_cross_validation_tests_every_patient(tmp_path, own, cod
     for number in (1, 2, 3):
         found, advice = check(root, fold={"number": number, "count": 3})
         assert code not in advice
-        tested += [case.name for case, split in found.sides if split == "test"]
+        tested += [case.name for case, split in found.cases_used if split == "test"]
     assert sorted(tested) == [f"p{number}" for number in range(9)]
 
 
@@ -199,7 +199,7 @@ def test_the_line_of_a_warning_ends_it(tmp_path, change, ending, code, key):
 
     found, advice = check(tmp_path)
     assert code not in advice
-    assert len(found.sides) == 6
+    assert len(found.cases_used) == 6
 
 
 def test_the_line_for_a_mask_on_a_coarser_grid_makes_it_usable(tmp_path):
@@ -208,7 +208,7 @@ def test_the_line_for_a_mask_on_a_coarser_grid_makes_it_usable(tmp_path):
 
     paste(root, check(root)[1]["AffineMismatch"].replace("CHANNEL", "image"), "resampleTo")
 
-    assert len(check(root)[0].sides) == 6
+    assert len(check(root)[0].cases_used) == 6
 
 
 @pytest.mark.parametrize(("lost", "named"), [(2, [("p0", "p1")]), (6, [])])

@@ -70,7 +70,7 @@ def test_listed_channels_and_a_declared_split_carry_over(tmp_path):
     source = table(tmp_path / "all", "case,split,grade\nA,train,1\nB,train,2\nC,val,1\nD,val,2\n")
     for part in split_dataset(source, tmp_path / "out", sites=2).parts.values():
         cases = find_classified(part.folder, {"grade": ()}).cases
-        assert [(case.side, len(case.files)) for case in cases] == [("training", 2), ("validation", 2)]
+        assert [(case.split, len(case.files)) for case in cases] == [("training", 2), ("validation", 2)]
 
 
 def test_the_check_takes_classes_as_a_run_does_and_shows_how_it_read_the_folder(command, tmp_path):

@@ -181,7 +181,7 @@ def test_declared_validation_cases_stay_held_out(tmp_path, form):
     else:
         (source / form).write_text(json.dumps({"training": NAMES[:2], "validation": NAMES[2:]}))
     for part in split_dataset(source, tmp_path / "out", sites=2).parts.values():
-        sides = sorted((side, case.name in NAMES[2:]) for case, side in survey(part.folder).sides)
+        sides = sorted((side, case.name in NAMES[2:]) for case, side in survey(part.folder).cases_used)
         assert sides == [("training", False), ("validation", True), ("validation", True)]
 
 

@@ -111,7 +111,7 @@ def test_the_split_and_the_opt_outs_of_an_export_are_kept(tmp_path):
     coco(tmp_path / "in", {"cell": POLYGON}, ["d4"], "instances_val2024.json")
     (tmp_path / "in/opt-outs.txt").write_text("b2\n")
     imported(tmp_path)
-    sides = {case.files[0].stem: side for case, side in survey(tmp_path / "out").sides}
+    sides = {case.files[0].stem: side for case, side in survey(tmp_path / "out").cases_used}
     assert sides == {"a1": "training", "c3": "training", "d4": "validation"}
 
 
@@ -175,7 +175,7 @@ def test_the_pictures_in_images_ts_stay_held_out(tmp_path):
     for folder in ("imagesTr", "imagesTs"):
         qupath(tmp_path / "in" / folder, [feature("cell", [corners(*CELL)])])
     imported(tmp_path)
-    assert [case.side for case in find_cases(tmp_path / "out").cases].count("test") == 3
+    assert [case.split for case in find_cases(tmp_path / "out").cases].count("test") == 3
 
 
 def maskless(root):

@@ -72,7 +72,7 @@ async def test_a_site_that_skipped_a_job_recognises_its_patients(
 
     (member,) = await inherited(third)
 
-    assert (member.part, member.image, bool(member.patient)) == ("training", SCAN, by_name)
+    assert (member.split, member.image, bool(member.patient)) == ("training", SCAN, by_name)
     assert [each.sites for each in third.read_plan().ancestors] == [("south",), ("north",)]
     assert await inherited(second) == ()
 
@@ -100,4 +100,4 @@ async def test_a_site_recognises_the_scans_that_trained_a_pooled_model(first, tm
 
     (member,) = await inherited(begin(tmp_path / "second", "west", "/data/west", first))
 
-    assert (member.part, member.image) == ("training", SCAN)
+    assert (member.split, member.image) == ("training", SCAN)

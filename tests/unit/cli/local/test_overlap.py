@@ -181,7 +181,7 @@ def scored_at_east(tmp_path, sites, parent=None):
     members = members_by_name(run, [("east", file.stem) for file in sites["east"].glob("images/*")])
     result = Result.model_validate(FINISHED | {"sites": [{"name": "east", "isExternal": True}]})
     (site,) = with_held_out_sets(result, run, run.read_plan(), overlap_with_ancestors(run, run.read_plan())).sites
-    return {name for (_, name), member in members.items() if member.part == "test"}, not site.is_held_out_set
+    return {name for (_, name), member in members.items() if member.split == "test"}, not site.is_held_out_set
 
 
 @pytest.mark.parametrize("model", ["trained", "pooled", "continued"])

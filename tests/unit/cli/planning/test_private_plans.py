@@ -155,7 +155,7 @@ def test_a_table_with_one_scan_for_each_patient_declares_them_and_keeps_the_spli
     (tmp_path / "labels.csv").write_text("case,patient\n" + "".join(f"c{n},P{9 - n}\n" for n in range(4)))
     after = survey(tmp_path)
 
-    assert after.sides == before.sides
+    assert after.cases_used == before.cases_used
     reports = [
         Report(each.inspection, patients=4, declares_patients=each.declares_patients) for each in (before, after)
     ]

@@ -55,7 +55,7 @@ def test_statistics_counts_and_split_do_not_show_who_has_a_lesion_or_its_size(si
     whole, cropped = (survey(site, data, targets=data.wanted_classes) for data in (classifier_plan().data, PLAN.data))
     assert whole.statistics is not None
     assert (cropped.statistics, cropped.inspection) == (whole.statistics, whole.inspection)
-    assert [split for _, split in cropped.sides] == [split for _, split in whole.sides]
+    assert [split for _, split in cropped.cases_used] == [split for _, split in whole.cases_used]
 
 
 def test_a_label_that_the_masks_lack_is_refused(site):

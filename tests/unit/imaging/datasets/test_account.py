@@ -70,7 +70,7 @@ def test_the_account_says_whether_a_segmentation_keeps_a_tables_patients_togethe
 
     planned = survey(tmp_path)
 
-    placed = {(patients[case.name], split) for case, split in planned.sides}
+    placed = {(patients[case.name], split) for case, split in planned.cases_used}
     assert (len(placed) == len(set(in_table))) == is_followed
     assert (("tables", "") in groups(planned.account)) == is_followed
     assert ("patients" in survey(tmp_path, any_task=True).account.columns) == is_followed
@@ -82,5 +82,5 @@ def test_a_split_column_that_a_segmentation_follows_is_not_for_classification_on
 
     found = survey(tmp_path, any_task=True)
 
-    assert [case.name for case, split in found.sides if split == "validation"] == [NAMES[0]]
+    assert [case.name for case, split in found.cases_used if split == "validation"] == [NAMES[0]]
     assert "split" in found.account.columns

@@ -16,7 +16,6 @@ from tests.unit.imaging.opened_files import opened_pictures
 from fedward_cli.data.pooling import write_pool
 from fedward_cli.data.split import split_dataset
 from fedward_cli.study.checked_records import local_records
-from fedward_imaging.datasets.cases import SPLITS
 from fedward_imaging.datasets.check_cache.entries import record_in_memory
 from fedward_imaging.datasets.check_cache.location import record_folder
 from fedward_imaging.datasets.opening import open_dataset, recorded_reader, scan_reader
@@ -26,6 +25,7 @@ from fedward_node.trainer.launch import program_environment
 from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import USED_SPLITS
 
 CASES = 6
 
@@ -100,7 +100,7 @@ def test_a_pool_uses_the_record_of_its_site_however_the_path_is_written(kind, re
     monkeypatch.chdir(tmp_path)
     check(Path(root.name), may_lack_channels=True)
     with opened_pictures() as opened:
-        write_pool(tmp_path / "pool", {"north": root}, Selection(), SPLITS)
+        write_pool(tmp_path / "pool", {"north": root}, Selection(), USED_SPLITS)
         assert survey(tmp_path / "pool", any_task=True).inspection.complete == CASES
     assert not opened
 

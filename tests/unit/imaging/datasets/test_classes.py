@@ -175,7 +175,7 @@ def test_folders_give_classes_sides_and_patients(tmp_path):
     names = ["train/Benign/P1/a.png", "train/Benign/P2/b.png", "train/malignant/P3/c.png", "val/benign/P4/d.png"]
     pictures(tmp_path / "archive", [*names, "train/Benign/P1/a_mask.png", "train/Benign/P1/a_mask_1.png"])
     cases = find_classified(tmp_path, {"diagnosis": ("benign", "malignant")}).cases
-    assert [(case.name, case.classes["diagnosis"], case.patient, case.side) for case in cases] == [
+    assert [(case.name, case.classes["diagnosis"], case.patient, case.split) for case in cases] == [
         ("a", "benign", "P1", "training"),
         ("b", "benign", "P2", "training"),
         ("c", "malignant", "P3", "training"),

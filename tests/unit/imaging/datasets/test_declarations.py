@@ -312,15 +312,15 @@ def test_absent_cases_are_counted_and_a_list_of_only_such_gets_a_warning(key, tm
 @pytest.mark.parametrize(
     ("fields", "own", "others"),
     [
-        ({"training": ["old/copy/case3.nii.gz"]}, None, ""),
-        ({"dataset": {"case3": {"images": ["old/copy/case3.nii.gz"]}}}, None, ""),
-        ({"test": ["old/copy/case3.nii.gz"]}, "test", None),
+        ({"training": ["old/copy/case3.nii.gz"]}, "undecided", "unused"),
+        ({"dataset": {"case3": {"images": ["old/copy/case3.nii.gz"]}}}, "undecided", "unused"),
+        ({"test": ["old/copy/case3.nii.gz"]}, "test", "undecided"),
     ],
 )
 def test_a_list_may_name_the_converted_copy_of_a_case(fields, own, others, tmp_path):
     save(tmp_path / "old/copy/case3.nii.gz", noise("case3"))
     declare(masks(tmp_path), **fields)
-    assert [case.side for case in find_cases(tmp_path).cases] == [own if name == "case3" else others for name in NAMES]
+    assert [case.split for case in find_cases(tmp_path).cases] == [own if name == "case3" else others for name in NAMES]
 
 
 @pytest.mark.parametrize("layout", [masks, brats])
@@ -338,7 +338,7 @@ def test_a_split_that_names_no_cases_is_refused_until_it_does(layout, fields, de
     with pytest.raises(RefusedError, match=detail):
         find_cases(tmp_path)
     declare(tmp_path, **dict.fromkeys(fields) | {"val": ["case3"]})
-    assert [case.name for case in find_cases(tmp_path).cases if case.side == "validation"] == ["case3"]
+    assert [case.name for case in find_cases(tmp_path).cases if case.split == "validation"] == ["case3"]
 
 
 def test_the_patient_of_a_test_scan_without_labels_is_not_trained_on(tmp_path):

@@ -23,7 +23,7 @@ LISTS = {"train": TRAIN, "val": VAL, "test": TEST}
 WORDS = {name: word for word, names in LISTS.items() for name in names}
 FOLDS = [{"train": sorted({*NAMES} - {*NAMES[at : at + 4]}), "val": NAMES[at : at + 4]} for at in (0, 4, 8)]
 
-LETTERS = {"training": "t", "validation": "V", "test": "X", "": "-", None: "."}
+LETTERS = {"training": "t", "validation": "V", "test": "X", "unused": "-", "undecided": "."}
 """A test writes the splits of its cases as one text, with these letters."""
 WHOLE = "ttttttttVVXX"
 TESTED = "..........XX"

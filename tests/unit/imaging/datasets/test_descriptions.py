@@ -57,7 +57,10 @@ def test_a_random_layout_gives_the_list_from_which_it_was_written(tmp_path, seed
         for path in set(scans.values()).union(*masks.values()):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.touch()
-        place = (values["patient"] if "patient" in shared else None, SPLITS[split] if "split" in shared else None)
+        place = (
+            values["patient"] if "patient" in shared else None,
+            SPLITS[split] if "split" in shared else "undecided",
+        )
         expected[scans[channels[0]]] = (scans, masks, place)
         classes[scans[channels[0]]] = (values["class"], place)
     declare(tmp_path, scanPath=scan_path, maskPath=mask_path, labels={"liver": 1, "spleen": 2})
@@ -69,12 +72,12 @@ def test_a_random_layout_gives_the_list_from_which_it_was_written(tmp_path, seed
         case.files[0]: (
             {name: volume.path for name, volume in case.images.items()},
             {name: {volume.path, *volume.further} for name, volume in (case.masks or {"": case.label}).items()},
-            (case.patient, case.side),
+            (case.patient, case.split),
         )
         for case in cases
     }
     classified = find_classified(tmp_path, {"kind": ()}).cases
-    assert classes == {case.files[0]: (case.classes["kind"], (case.patient, case.side)) for case in classified}
+    assert classes == {case.files[0]: (case.classes["kind"], (case.patient, case.split)) for case in classified}
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -123,8 +126,8 @@ def test_the_check_shows_its_guess_as_a_description_that_reads_the_same(tmp_path
     assert printed_descriptions(tmp_path) == [{"scanPath": scan_path, "maskPath": mask_path}]
     declare(tmp_path, scanPath=scan_path, maskPath=mask_path)
     described = find_cases(tmp_path).cases
-    assert {(each.files, each.patient, each.side) for each in described} == {
-        (each.files, each.patient, each.side) for each in guessed
+    assert {(each.files, each.patient, each.split) for each in described} == {
+        (each.files, each.patient, each.split) for each in guessed
     }
 
 
@@ -210,7 +213,7 @@ def described_as(root, pattern):
 
 
 def test_a_test_folder_that_a_pattern_skips_is_still_held_out(tmp_path):
-    assert [case.side for case in described_as(tmp_path, "*/{case}").cases] == [None, "test", None]
+    assert [case.split for case in described_as(tmp_path, "*/{case}").cases] == ["undecided", "test", "undecided"]
 
 
 def test_a_folder_that_is_no_split_gets_a_warning(tmp_path):

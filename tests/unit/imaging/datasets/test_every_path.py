@@ -57,12 +57,12 @@ def by_split(pairs):
 
 def declarations(root):
     declared = open_dataset(root, Selection.for_check()).declared()
-    return by_split((each.case.name, each.split) for each in declared if each.split and not each.exclusion)
+    return by_split((each.case.name, each.split) for each in declared if each.split.is_used and not each.exclusion)
 
 
 def data_check(root):
     found = check_folders([root], Data.model_validate(DATA)).surveys[root]
-    return by_split((case.name, split) for case, split in found.sides)
+    return by_split((case.name, split) for case, split in found.cases_used)
 
 
 def data_split(root):

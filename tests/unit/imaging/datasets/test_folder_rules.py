@@ -26,20 +26,20 @@ def both_tasks(root):
 
 
 @pytest.mark.parametrize(
-    ("folders", "patients", "sides", "codes"),
+    ("folders", "patients", "splits", "codes"),
     [
-        (["", "", "test"], [None] * 3, [None, None, "test"], []),
+        (["", "", "test"], [None] * 3, ["undecided", "undecided", "test"], []),
         (["train", "val", "Test Set"], [None] * 3, ["training", "validation", "test"], []),
-        (["rest", "rest", "stress_test"], [None] * 3, [None] * 3, ["SplitNotApplied"]),
-        (["test", "test", "test"], [None] * 3, [None] * 3, []),
-        (["P1", "P2", "P3"], ["P1", "P2", "P3"], [None] * 3, []),
+        (["rest", "rest", "stress_test"], [None] * 3, ["undecided"] * 3, ["SplitNotApplied"]),
+        (["test", "test", "test"], [None] * 3, ["undecided"] * 3, []),
+        (["P1", "P2", "P3"], ["P1", "P2", "P3"], ["undecided"] * 3, []),
     ],
 )
-def test_both_tasks_read_folders_alike(tmp_path, folders, patients, sides, codes):
+def test_both_tasks_read_folders_alike(tmp_path, folders, patients, splits, codes):
     in_thirds(tmp_path, folders)
     (tmp_path / "labels.csv").write_text("image,grade\n" + "".join(f"{n},{n % 2}\n" for n in NUMBERS))
     for folder in both_tasks(tmp_path):
-        assert [(case.patient, case.side) for case in folder.cases[::4]] == list(zip(patients, sides, strict=True))
+        assert [(case.patient, case.split) for case in folder.cases[::4]] == list(zip(patients, splits, strict=True))
         assert [each.code for each in folder.notices] == codes
 
 
@@ -98,7 +98,11 @@ def test_both_tasks_take_patients_and_split_from_the_table_of_a_standard_layout(
     rows = "".join(f"{name},K{n // 2},{'test' if n < 2 else 'train'},{n % 2}\n" for n, name in enumerate(NAMES))
     (nnunet(tmp_path) / "labels.csv").write_text(f"case,patient,split,grade\n{rows}")
     for folder in both_tasks(tmp_path):
-        assert [(case.patient, case.side) for case in folder.cases[::2]] == [("K0", "test"), ("K1", None), ("K2", None)]
+        assert [(case.patient, case.split) for case in folder.cases[::2]] == [
+            ("K0", "test"),
+            ("K1", "undecided"),
+            ("K2", "undecided"),
+        ]
 
 
 def test_files_that_are_named_for_testing_are_held_out(tmp_path):

@@ -87,7 +87,7 @@ def test_a_table_for_each_side_gives_the_split_and_a_form_for_predictions_gives_
     write(source / "hand_in.csv", "image,grade", [(f"test/{n}.png", 0) for n in range(6)])
     expected = {f"train_{n}": ("training", str(n % 2)) for n in range(6)}
     expected |= {f"valid_{n}": ("validation", str(1 - n % 2)) for n in range(6)}
-    found = survey(source, targets={"grade": ()}).sides
+    found = survey(source, targets={"grade": ()}).cases_used
     assert {case.name: (side, case.classes["grade"]) for case, side in found} == expected
 
 
@@ -97,7 +97,7 @@ def test_a_second_table_may_have_the_patients_and_the_split(wards):
     write(wards / "metadata.csv", "image,patient_id,split", rows)
     follow(wards, ",".join(settings(wards).values()))
     found = survey(wards, targets={"grade": ()})
-    assert (found.patients, Counter(side for _, side in found.sides)["validation"], settings(wards)) == (6, 4, {})
+    assert (found.patients, Counter(side for _, side in found.cases_used)["validation"], settings(wards)) == (6, 4, {})
     declare(wards, patientColumn="person")
     assert 'has a "patientColumn" that no table' in explanation(wards)
 
@@ -198,7 +198,7 @@ def test_a_column_that_groups_cases_like_patients_gets_a_warning(tmp_path, cells
 
 def test_a_column_of_sides_is_followed_under_any_name(tmp_path):
     site(tmp_path, grade="ab" * 4, Gruppe=["Training set"] * 5 + ["validate"] * 2 + ["test"])
-    sides = Counter(side for _, side in survey(tmp_path, targets={"grade": ()}).sides)
+    sides = Counter(side for _, side in survey(tmp_path, targets={"grade": ()}).cases_used)
     assert sides == {"training": 5, "validation": 2}
 
 
@@ -347,7 +347,7 @@ def test_a_damaged_table_of_patients_stops(wards, text):
 
 def test_a_list_of_test_cases_is_followed(wards):
     (wards / "test_list.txt").write_text("e00.png\ne01.png\n")
-    assert [case.name for case in find_any(wards).cases if case.side == "test"] == ["e00", "e01"]
+    assert [case.name for case in find_any(wards).cases if case.split == "test"] == ["e00", "e01"]
 
 
 @pytest.fixture

@@ -36,7 +36,7 @@ def put(root, name, text):
 
 
 def used(root, **options):
-    return {case.name for case, _ in survey(root, **options).sides}
+    return {case.name for case, _ in survey(root, **options).cases_used}
 
 
 def assert_stops(root, name):
@@ -90,10 +90,10 @@ def test_files_that_hold_no_case_out_do_not_stop_the_site(tmp_path):
         "reader_eval.csv": "case,grade\n15,4\n",
         "split.py": "print(10)",
     }
-    before = survey(tmp_path).sides
+    before = survey(tmp_path).cases_used
     for name, text in harmless.items():
         put(tmp_path, name, text)
-    assert survey(tmp_path).sides == before
+    assert survey(tmp_path).cases_used == before
 
 
 def test_a_laboratory_test_is_no_split(root):

@@ -52,7 +52,7 @@ def test_folders_give_the_split_and_equal_names_stay_apart(tmp_path):
     lay_out(tmp_path, "train_x/{n}.png|valid_x/{n}.png|test_x/{n}.png", "train_y/{n}.png|valid_y/{n}.png")
     assert all(scan.replace("_x", "_y") == mask for scan, mask in pairs_of(tmp_path))
     found = survey(tmp_path)
-    assert {(case.files[0].parent.name, side) for case, side in found.sides} == {
+    assert {(case.files[0].parent.name, side) for case, side in found.cases_used} == {
         ("train_x", "training"),
         ("valid_x", "validation"),
     }
@@ -240,7 +240,7 @@ def test_a_table_for_each_side_gives_split_and_patients(tmp_path):
     for name, numbers in (("train", range(10, 18)), ("val", range(18, 22))):
         (tmp_path / f"{name}.csv").write_text("file,patient\n" + "".join(f"{n}.png,P{n // 2}\n" for n in numbers))
     cases = find_cases(tmp_path).cases
-    assert {case.patient for case in cases if case.side == "validation"} == {"P9", "P10"}
+    assert {case.patient for case in cases if case.split == "validation"} == {"P9", "P10"}
     assert len({case.patient for case in cases}) == 6
 
 

@@ -124,7 +124,7 @@ def test_two_test_sets_may_repeat_their_numbers(tmp_path):
         lay_out(tmp_path, split + "_{n}.png", split + "_{n}_anno.png", NUMBERS[:3])
     declare(tmp_path, scanPath="{split}_{case}.png", maskPath="{split}_{case}_anno.png")
     assert all(mask == scan.replace(".", "_anno.") for scan, mask in pairs_of(tmp_path))
-    assert [case.side for case in find_cases(tmp_path).cases].count("test") == 6
+    assert [case.split for case in find_cases(tmp_path).cases].count("test") == 6
     assert (survey(tmp_path).declared_tests, "CasesLeftOut" in warnings_of(tmp_path)) == (6, False)
 
 

@@ -191,7 +191,7 @@ def test_a_split_in_file_names_is_followed_unless_it_is_turned_off(tmp_path, tra
 @pytest.mark.parametrize("entry", ["case_001.png", "images/case_001.png", "Case_001", "C:\\scans\\case_001.jpg"])
 def test_set_aside_matches_like_other_lists(tmp_path, entry):
     splits = splits_of(checked(write(tmp_path, numbered(["case"], 12), {"setAside": [entry, "case_099"]})))
-    assert [name for name, split in splits.items() if not split] == ["case_001"]
+    assert [name for name, split in splits.items() if not split.is_used] == ["case_001"]
 
 
 def test_an_entry_of_set_aside_that_only_nearly_fits_stops(tmp_path):

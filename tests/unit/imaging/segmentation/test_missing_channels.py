@@ -182,7 +182,7 @@ def test_after_a_split_each_file_is_still_the_same_channel(tmp_path, layout):
             (source / image.format(case=name, channel=CHANNELS[number], number=number)).unlink()
 
     def channels_in(folder):
-        cases = [case for case, _ in survey(folder, may_lack_channels=True).sides]
+        cases = [case for case, _ in survey(folder, may_lack_channels=True).cases_used]
         return {each.path.relative_to(folder): name for case in cases for name, each in case.images.items()}
 
     split_dataset(source, tmp_path / "sites", sites=2)

@@ -7,12 +7,12 @@ import pytest
 from tests.unit.imaging.survey import sites
 
 from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
-from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 
 NOTHING = np.zeros((16, 16, 16), np.uint8)
 
@@ -111,7 +111,7 @@ def test_a_test_split_with_masks_keeps_its_healthy_patients(masks, tested, tmp_p
         sites.save(tmp_path / f"imagesTs/{name}_0000.nii.gz", sites.ct(name, NOTHING))
     for name in masks:
         sites.save(tmp_path / f"labelsTs/{name}.nii.gz", sites.liver())
-    assert sorted(case.name for case in find_cases(tmp_path).cases if case.side == TEST) == tested
+    assert sorted(case.name for case in find_cases(tmp_path).cases if case.split == Split.TEST) == tested
 
 
 def test_a_listed_mask_that_is_missing_is_no_sign_of_health(tmp_path):

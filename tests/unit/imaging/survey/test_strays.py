@@ -77,7 +77,7 @@ def test_a_slice_among_volumes_is_unusable(tmp_path):
     assert [(problem.code, problem.cases) for problem in found.problems] == [("CaseUnreadable", ("case0",))]
     assert found.inspection == inspect(tmp_path)
     split = trained(tmp_path, a_plan(["liver"]))
-    assert len(split.training + split.validation) == len(found.sides) == 5
+    assert len(split.training + split.validation) == len(found.cases_used) == 5
 
 
 @pytest.mark.parametrize(("reader", "warnings"), [("NibabelIOWithReorient", {}), ("OurIO", {"FieldsNotApplied": 1})])

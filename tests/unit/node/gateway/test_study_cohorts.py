@@ -107,14 +107,14 @@ def hospital(tmp_path, monkeypatch):
 )
 async def test_a_new_case_trains_unless_that_would_spoil_a_score(hospital, fields, part):
     first = await hospital.run("first")
-    hospital.change("p2", part="training", drawn_with="p2")
+    hospital.change("p2", split="training", drawn_with="p2")
     hospital.add("new", "test", **fields)
     assert await hospital.run("second") == first | {"new": part}
 
 
 async def test_a_repeated_evaluation_leaves_a_new_patient_out(hospital):
     for name in hospital.cases:
-        hospital.change(name, part="test")
+        hospital.change(name, split="test")
     first = await hospital.run("first", is_external=True)
     hospital.add("new", "test")
     assert await hospital.run("second", is_external=True) == first | {"new": "unused"}
@@ -123,7 +123,7 @@ async def test_a_repeated_evaluation_leaves_a_new_patient_out(hospital):
 CHANGES = {
     "withdrawn": Hospital.withdraw,
     "deleted": lambda hospital, name: hospital.cases.pop(name),
-    "unreadable": lambda hospital, name: hospital.change(name, is_usable=False, part="unused"),
+    "unreadable": lambda hospital, name: hospital.change(name, is_usable=False, split="unused"),
     "relabelled": lambda hospital, name: hospital.change(name, label="another mask"),
 }
 

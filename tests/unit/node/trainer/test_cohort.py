@@ -13,8 +13,9 @@ from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, noise, sav
 from tests.unit.node.factories import FEDERATION, SITE, make_plan, refusal_of
 from tests.unit.node.scoring import new_job, released, segmented, trainers_evaluation
 
+from fedward.cases import by_split
 from fedward.job_file import Job
-from fedward.splits import by_part, place
+from fedward.splits import place
 from fedward_imaging.survey import survey
 from fedward_node.gateway.records import counts_of
 from fedward_node.gateway.storage.cohort_store import CohortStore
@@ -185,7 +186,7 @@ def test_an_opt_out_counts_whatever_a_program_calls_its_patients(tmp_path, layou
     (tmp_path / "opt-out.txt").write_text(line)
     cases = [{"image": tmp_path / layout.format(number), "number": number} for number in range(12)]
     job = Job(make_plan().model_dump(mode="json", by_alias=True), SITE, (tmp_path,), tmp_path)
-    split = by_part(cases, place(cases, [f"subject {number}" for number in range(12)], job).parts)
+    split = by_split(cases, place(cases, [f"subject {number}" for number in range(12)], job).splits)
     assert {case["number"] for case in split.training + split.validation + split.test} == set(range(12)) - left_out
 
 
@@ -333,7 +334,7 @@ async def test_the_gateway_accepts_neither_names_nor_another_split(site, start):
         text = replace(cohort, members=tuple(replace(each, **change) for each in cohort.members)).to_json()
         return site.stub().KeepCohort(iter([pb.Chunk(data=text)]), metadata=site.metadata())
 
-    assert await refusal_of(keep(part="test")) is Reason.PLAN_MISMATCH
+    assert await refusal_of(keep(split="test")) is Reason.PLAN_MISMATCH
     assert await refusal_of(keep(patient="Erika Mustermann")) is Reason.MALFORMED
 
 

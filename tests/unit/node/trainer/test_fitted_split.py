@@ -83,7 +83,7 @@ def test_a_task_and_a_program_add_the_same_patients_to_the_drawn_test(tmp_path):
         ("training", "test"): 2,
         ("test", "test"): 3,
     }
-    assert place(NAMES, NAMES, job).parts == fitted
+    assert place(NAMES, NAMES, job).splits == fitted
 
 
 def test_a_declared_split_keeps_its_patients(tmp_path):

@@ -18,7 +18,7 @@ from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.cohort_search import CohortIndex
 from fedward_protocol.datasets.enrolment import VARIABLE, Candidate, CohortFolder, EarlierCases, Enrolment
-from fedward_protocol.datasets.held_out import parts_in_study
+from fedward_protocol.datasets.held_out import splits_in_study
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Data, Fold
 from fedward_protocol.reasons import RefusedError
@@ -217,7 +217,7 @@ def test_a_new_near_duplicate_follows_the_earlier_split_of_its_original(tmp_path
 
 
 def members_of(cases):
-    return tuple(Member(pseudonym(KEY, each.name), pseudonym(KEY, each.patient), each.part) for each in cases)
+    return tuple(Member(pseudonym(KEY, each.name), pseudonym(KEY, each.patient), each.split) for each in cases)
 
 
 @pytest.mark.parametrize(("other", "is_held_out"), [("test", True), ("training", False)])
@@ -235,8 +235,8 @@ def test_a_case_is_not_taken_for_the_patient_with_its_number(tmp_path, deleted):
     earlier = EarlierCases(KEY, members_of(cases))
     cases = cases[deleted:]
     enrolment = Enrolment(tmp_path, has_test=True, is_external=False)
-    assert enrolment.predict(cases, earlier) == [each.part for each in cases]
-    assert parts_in_study(cases, earlier.members, KEY, is_external=False) == [each.part for each in cases]
+    assert enrolment.predict(cases, earlier) == [each.split for each in cases]
+    assert splits_in_study(cases, earlier.members, KEY, is_external=False) == [each.split for each in cases]
 
 
 def test_a_patient_who_is_now_named_after_their_earlier_case_keeps_their_split(tmp_path):
@@ -247,7 +247,7 @@ def test_a_patient_who_is_now_named_after_their_earlier_case_keeps_their_split(t
 
 def test_a_studys_test_case_does_not_train_after_its_patient_is_renamed():
     study = members_of([Candidate("scan", "scan", "test")])
-    assert parts_in_study([Candidate("scan", "ann", "training")], study, KEY, is_external=False) == ["unused"]
+    assert splits_in_study([Candidate("scan", "ann", "training")], study, KEY, is_external=False) == ["unused"]
 
 
 def test_a_former_external_site_can_join_the_training(data, cohort):

@@ -3,8 +3,9 @@
 from tests.unit.imaging.datasets.sites import nnunet
 from tests.unit.node.factories import SITE, make_plan
 
+from fedward.cases import by_split
 from fedward.job_file import Job
-from fedward.splits import by_part, place
+from fedward.splits import place
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
@@ -21,9 +22,9 @@ def plan_with(seed, split_seed=None):
 def splits_by_every_way(folder, plan):
     root = nnunet(folder / plan.digest().hex(), NAMES)  # a process keeps the split that it has given a folder
     checked = open_dataset(root, Selection.for_job(plan)).check(scan_reader(["CT"], lambda _case, _scan: None))
-    surveyed = survey(root, plan.data, seed=plan.seed).sides
+    surveyed = survey(root, plan.data, seed=plan.seed).cases_used
     job = Job(plan.model_dump(mode="json", by_alias=True), SITE, (root,), root)
-    own = by_part(NAMES, place(NAMES, NAMES, job).parts)
+    own = by_split(NAMES, place(NAMES, NAMES, job).splits)
     return [[each.split for each in checked.cases], [split for _, split in surveyed], (own.validation, own.test)]
 
 

@@ -10,8 +10,9 @@ from tests.unit.autoconfig import factories
 from tests.unit.imaging.datasets import classified_sites
 
 import fedward
+from fedward.cases import by_split
 from fedward.job_file import Job
-from fedward.splits import by_part, place
+from fedward.splits import place
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_imaging.survey import survey
@@ -72,7 +73,7 @@ def run_site(folder, plan, name, patients, min_cases, malignant=0, split=None):
     )
     job = Job(plan.model_dump(mode="json", by_alias=True), name, (), folder, min_cases=min_cases)
     cases = list(range(patients))
-    split = split or by_part(cases, place(cases, [f"{name}{number}" for number in cases], job).parts)
+    split = split or by_split(cases, place(cases, [f"{name}{number}" for number in cases], job).splits)
     try:
         check_training_size(token, len(split.training), Cohorts(folder, audit=None))
     except RefusedError:
@@ -155,8 +156,8 @@ def test_a_classifier_holds_out_only_groups_that_are_scored_and_its_table_says_w
         root = classified_sites.site(tmp_path / str(seed) / "scan", diagnosis=diagnoses)
         data = Data.model_validate(plan.data.model_dump(exclude={"modalities"}))
         found = survey(root, data, seed=seed, min_cases=least, targets=data.wanted_classes)
-        parts = [part for _, part in found.sides]
-        split = by_part(list(range(patients)), parts)
+        parts = [part for _, part in found.cases_used]
+        split = by_split(list(range(patients)), parts)
 
         contributed = run_site(tmp_path, plan, name, patients, least, malignant, split)
         assert contributed == set(parts)

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from itertools import chain, filterfalse
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION
 from fedward_imaging.datasets.description import DESCRIPTION, own_keys
 from fedward_imaging.datasets.splits.lists import wording
 from fedward_imaging.datasets.splits.lists.contents import Block, Cells, read_blocks
@@ -21,6 +20,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.columns import is_identifier
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import has_role
+from fedward_protocol.splits import Split
 
 LEFT_OUT = ""
 
@@ -31,7 +31,7 @@ _FOLD = re.compile(r"(cv|k|strat|val|validation)?fold(id|no|number)?|split|parti
 _FRACTION = re.compile(r"-?\d{0,3}[.,]\d+(e-?\d+)?%?")
 _YES = frozenset({"1", "true", "yes", "y", "x"})
 _NO = frozenset({"0", "false", "no", "n", ""})
-_FLAG_PRECEDENCE = (VALIDATION, TEST, TRAINING, NOT_TEST)
+_FLAG_PRECEDENCE = (Split.VALIDATION, Split.TEST, Split.TRAINING, NOT_TEST)
 """The order in which the columns count if a row says yes in several."""
 _FIRST_ROWS = 30
 _MAX_WORDS = 200
@@ -181,7 +181,7 @@ def _listings(path: Path, name: Path, block: Block, split_column: str) -> Iterat
     """Yield the listings of a block. Plain columns take precedence over headings, and these over the block's name."""
     if block.keys == ("dataset",) and "images" in (block.header or ()):
         # This is nnU-Net's name for its training list.
-        block = replace(block, keys=(TRAINING,))
+        block = replace(block, keys=(Split.TRAINING,))
     keys = list(filter(None, map(wording.without_split, block.keys)))
     table = replace(table_of(path, block), group="/".join([f"{name}{path.suffix}", *keys]))
     if not any(map(_may_be_name, chain.from_iterable(table.rows))):
@@ -201,7 +201,7 @@ def _listings(path: Path, name: Path, block: Block, split_column: str) -> Iterat
     yield from found
     yield from doubtful
     known = found[0].splits if found else [None] * len(table.rows)
-    if VALIDATION not in known:
+    if Split.VALIDATION not in known:
         # Nothing has said who validates, so a column of folds may.
         yield from _by_fold_numbers(table, known)
 
@@ -256,11 +256,11 @@ def _of_words(table: Listing, column: int, meanings: Mapping[str, str | None], *
     cells = table.cells(column)
     stated = set(filter(None, meanings.values()))
     # Beside "train", an unknown word such as "external" is no permission to train.
-    unknown = LEFT_OUT if TRAINING in stated else None
+    unknown = LEFT_OUT if Split.TRAINING in stated else None
     split_of_cell = {cell: meaning or unknown for cell, meaning in meanings.items()}
     splits = list(map(split_of_cell.get, cells))
 
-    has_both_sides = TRAINING in stated and len(stated) > 1
+    has_both_sides = Split.TRAINING in stated and len(stated) > 1
     understood = sum(map(bool, splits))
     divides = has_both_sides and 2 * understood > len(cells)
     listing = _of_column(table, column, splits, is_plain=is_named or divides)
@@ -271,7 +271,7 @@ def _joins_cohorts(split_of_cell: Mapping[str, str | None]) -> bool:
     """Return whether cells that name different cohorts fall into one split, other than the training split."""
     cohorts = defaultdict(set)
     for cell, split in split_of_cell.items():
-        if split not in (TRAINING, LEFT_OUT):
+        if split not in (Split.TRAINING, LEFT_OUT):
             cohorts[split].add(wording.cohort_of(cell))
     return any(len(names) > 1 for names in cohorts.values())
 
@@ -301,17 +301,17 @@ def _split_of_unmarked(flags: Mapping[str, int]) -> str | None:
     """Return the split of a row that says no in all columns. Only a single column has an opposite."""
     if len(flags) > 1:
         return None
-    if TRAINING in flags:
-        return TEST
-    return TRAINING
+    if Split.TRAINING in flags:
+        return Split.TEST
+    return Split.TRAINING
 
 
 def _are_plain_flags(table: Listing, flags: Mapping[str, int], marks: Sequence[list[str]]) -> bool:
     """Return whether the columns `flags` can only be a split. `marks` has the splits to which each row says yes."""
-    has_both_sides = TRAINING in flags and len(flags) > 1
+    has_both_sides = Split.TRAINING in flags and len(flags) > 1
     if has_both_sides and max(map(len, marks)) == 1:
         return True
-    if 2 * marks.count([VALIDATION]) > len(marks):
+    if 2 * marks.count([Split.VALIDATION]) > len(marks):
         # If most rows are "valid", that rather means usable.
         return False
     # A column that is only called "test" may hold the result of a medical test.
@@ -398,13 +398,13 @@ def _by_fold_numbers(table: Listing, known: Sequence[str | None]) -> Iterator[Li
         for fold in _fold_numbers(heading, cells):
             splits: list[str | None] = []
             for cell, split in zip(cells, known, strict=True):
-                if split not in (None, TRAINING, NOT_TEST):
+                if split not in (None, Split.TRAINING, NOT_TEST):
                     # A row that is tested or left out belongs to no fold.
                     splits.append(None)
                 elif cell == fold:
-                    splits.append(VALIDATION)
+                    splits.append(Split.VALIDATION)
                 else:
-                    splits.append(TRAINING)
+                    splits.append(Split.TRAINING)
             yield replace(table, group=f"{table.group}/{heading} {fold}", splits=splits, column=heading)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import normal_name, stem_of
 from fedward_imaging.datasets.splits.lists.listings import Listing
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
@@ -21,6 +21,7 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose
 from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+from fedward_protocol.splits import Split
 
 Found = frozenset[int]
 """Positions among the cases."""
@@ -187,7 +188,7 @@ class CaseFinder:
         if in_listed_split := Found(position for position in matches if self.folder_split(position) == split):
             return in_listed_split
         # A list usually divides only the cases outside the test folder.
-        if outside_test := Found(position for position in matches if self.folder_split(position) != TEST):
+        if outside_test := Found(position for position in matches if self.folder_split(position) != Split.TEST):
             return outside_test
         return matches
 
@@ -199,8 +200,8 @@ class CaseFinder:
 
         Such a scan, for example one without a mask, is what the list means, and not train/1 of the same name.
         """
-        if matches and split in (VALIDATION, TEST) and (split, _stem(name)) in self._unused_scans:
-            return Found(position for position in matches if self.folder_split(position) != TRAINING)
+        if matches and split in (Split.VALIDATION, Split.TEST) and (split, _stem(name)) in self._unused_scans:
+            return Found(position for position in matches if self.folder_split(position) != Split.TRAINING)
         return matches
 
     @cached_property
@@ -274,7 +275,7 @@ class CaseFinder:
         return names
 
     @cached_property
-    def _unused_scans(self) -> set[tuple[str | None, str]]:
+    def _unused_scans(self) -> set[tuple[Split | None, str]]:
         """The folder's split and the stem of each image file that belongs to no case."""
         used: set[Path] = set()
         for case in self.cases:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALIDATION, Folder
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, Description
 from fedward_imaging.datasets.splits.lists import wording
 from fedward_imaging.datasets.splits.lists.contents import (
@@ -34,12 +34,13 @@ from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+from fedward_protocol.splits import Split
 
-HELD_OUT = (VALIDATION, TEST)
+HELD_OUT = (Split.VALIDATION, Split.TEST)
 WHOLE_TABLE = "meta.csv"
 """TotalSegmentator's table. Unlike other tables, it leaves out the cases for which it has no row."""
 
-_PRECEDENCE = (VALIDATION, TEST, LEFT_OUT, TRAINING, NOT_TEST)
+_PRECEDENCE = (Split.VALIDATION, Split.TEST, LEFT_OUT, Split.TRAINING, NOT_TEST)
 """The order in which the lists of one source count. A case that helps to choose the model is no test case."""
 
 
@@ -242,9 +243,9 @@ class _Search:
     def _is_ambiguous(self, source: Source, listings: Sequence[Listing]) -> bool:
         """Return whether a source may rather call most scans "valid", or give a few counts or codes."""
         if self._are_most(source.splits):
-            if source.cases_in(TRAINING, NOT_TEST):
+            if source.cases_in(Split.TRAINING, NOT_TEST):
                 return False
-            return self._are_most(source.cases_in(VALIDATION))
+            return self._are_most(source.cases_in(Split.VALIDATION))
         if not source.has_only_numbers:
             return False
         first = listings[0]
@@ -329,7 +330,7 @@ class _Search:
                 contradicted.add(position)
         if self._counts_rows(first, names, absent):
             splits = {}
-            absent = dict.fromkeys(names, TEST)
+            absent = dict.fromkeys(names, Split.TEST)
         source = Source(
             first.group,
             tuple(dict.fromkeys(listing.path for listing in listings)),
@@ -366,14 +367,14 @@ class _Search:
 
         TN3K's test scans repeat the numbers of its training folder, and a site may lack them.
         """
-        tested = [position for position, own in named.items() if TEST in own]
+        tested = [position for position, own in named.items() if Split.TEST in own]
         for position in tested:
             if len(named[position]) == 1:
                 return
-            if self._finder.folder_split(position) != TRAINING:
+            if self._finder.folder_split(position) != Split.TRAINING:
                 return
         for position in tested:
-            named[position].remove(TEST)
+            named[position].remove(Split.TEST)
 
     def _counts_rows(self, listing: Listing, names: set[str], absent: Mapping[str, str]) -> bool:
         """Return whether the names count the rows of another table from 0, as in Derm7pt's test_indexes.csv."""
@@ -386,11 +387,11 @@ class _Search:
     def _with_training(self, source: Source, listings: Sequence[Listing]) -> Source:
         """Record who trains: only the cases that a source lists for that, or all that it does not hold out."""
         if self._trains_on_validation(source, listings):
-            training = dict.fromkeys(source.cases_in(VALIDATION), NOT_TEST)
+            training = dict.fromkeys(source.cases_in(Split.VALIDATION), NOT_TEST)
             source = replace(source, splits={**source.splits, **training})
         if self._lists_training(source, listings):
             source = replace(source, is_complete=True)
-        has_only_training = bool(source.splits) and _stated_splits(listings) == {TRAINING}
+        has_only_training = bool(source.splits) and _stated_splits(listings) == {Split.TRAINING}
         if has_only_training and listings[0].path.name == DESCRIPTION:
             # The Decathlon lists all labelled cases under "training", which must not overrule a list of test cases.
             source = replace(source, is_own=False)
@@ -401,7 +402,7 @@ class _Search:
         if source.is_own or is_named_labels(listings[0].path):
             # A declaration is taken at its word.
             return False
-        if TRAINING in _stated_splits(listings):
+        if Split.TRAINING in _stated_splits(listings):
             return False
         if not all(map(source.cases_in, HELD_OUT)):
             return False
@@ -413,9 +414,9 @@ class _Search:
         if source.column is not None and first.path.name != WHOLE_TABLE:
             # A case without a row has no split, like one with an empty cell.
             return False
-        if source.is_own and TRAINING in _stated_splits(listings):
+        if source.is_own and Split.TRAINING in _stated_splits(listings):
             return True
-        if not source.cases_in(TRAINING, NOT_TEST):
+        if not source.cases_in(Split.TRAINING, NOT_TEST):
             return False
         if source.is_own or source.cases_in(*HELD_OUT):
             return True
@@ -429,7 +430,7 @@ class _Search:
 
     def _unplaced(self, source: Source, listings: Sequence[Listing]) -> dict[str, Found]:
         """Search a source's whole text for further cases, so that no misread list goes unnoticed."""
-        if source.cases_in(TRAINING, NOT_TEST):
+        if source.cases_in(Split.TRAINING, NOT_TEST):
             # It says who trains, so an overlooked name is not among them.
             return {}
         if source.column is not None or source.paths[0].name == DESCRIPTION:
@@ -483,7 +484,7 @@ def _has_both_sides(source: Source, listings: Sequence[Listing]) -> bool:
     stated = _stated_splits(listings)
     if stated.isdisjoint(HELD_OUT):
         return False
-    return TRAINING in stated or bool(source.cases_in(NOT_TEST))
+    return Split.TRAINING in stated or bool(source.cases_in(NOT_TEST))
 
 
 def _doubt_without_cases(source: Source, listings: Sequence[Listing]) -> Doubt | None:

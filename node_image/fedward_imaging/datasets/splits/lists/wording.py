@@ -6,16 +6,16 @@ import re
 from collections.abc import Iterable
 from functools import lru_cache
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION
 from fedward_imaging.datasets.splits.split_names import split_named, split_of_text, split_within
 from fedward_imaging.datasets.words import Words, folder_words
+from fedward_protocol.splits import Split
 
 NOT_TEST = "training or validation"
 """The split of a list such as trainval.txt, which another list may divide further."""
 
 _SYNONYMS = {
-    **dict.fromkeys(("holdout", "heldout"), TEST),
-    **dict.fromkeys(("dev", "eval", "evaluation", "tune", "tuning"), VALIDATION),
+    **dict.fromkeys(("holdout", "heldout"), Split.TEST),
+    **dict.fromkeys(("dev", "eval", "evaluation", "tune", "tuning"), Split.VALIDATION),
     "development": NOT_TEST,
 }
 _GLUED = re.compile(
@@ -49,24 +49,27 @@ def _split_of_word(word: str) -> str | None:
 def split_of(text: str) -> str | None:
     """Return the split that a text such as "test_ids" stands for; None if it names none, or test beside another."""
     words = _words(text)
-    splits = set(filter(None, map(split_named, words))) or set(filter(None, map(_split_of_word, words)))
-    if splits == {TRAINING, VALIDATION}:
+    splits: set[str] = set(filter(None, map(split_named, words)))
+    splits = splits or set(filter(None, map(_split_of_word, words)))
+    if splits == {Split.TRAINING, Split.VALIDATION}:
         return NOT_TEST
-    if splits == {VALIDATION} and "external" in words:  # the clinical term for the untouched test
-        return TEST
+    if splits == {Split.VALIDATION} and "external" in words:  # the clinical term for the untouched test
+        return Split.TEST
     return splits.pop() if len(splits) == 1 else None
 
 
-def cohort_split(split: str | None, names: Iterable[str]) -> str | None:
+def cohort_split(split: Split | None, names: Iterable[str]) -> Split | None:
     """Correct the split of a path that has a name such as external_validation among its `names`."""
-    is_external = split == VALIDATION and any(split_within(name) == split and split_of(name) == TEST for name in names)
-    return TEST if is_external else split
+    is_external = split == Split.VALIDATION and any(
+        split_within(name) == split and split_of(name) == Split.TEST for name in names
+    )
+    return Split.TEST if is_external else split
 
 
 def split_of_cell(cell: str) -> str | None:
     """Return the split that a cell stands for in a column of splits, where even "Tr" is clear."""
     split = None if re.search(r"\.[A-Za-z]", cell) else split_of(cell) or split_of_text(cell)
-    return TRAINING if split == NOT_TEST else split
+    return Split.TRAINING if split == NOT_TEST else split
 
 
 def is_plain(text: str) -> bool:
@@ -92,7 +95,9 @@ def cohort_of(cell: str) -> Words:
 def mentions_split(text: str) -> bool:
     """Return whether a text is like "official split" or "train_test"."""
     words = _words(text)
-    return bool({"split", "splits", "datasplit", "partition"} & {*words}) or {TRAINING, TEST} <= {*map(split_of, words)}
+    return bool({"split", "splits", "datasplit", "partition"} & {*words}) or {Split.TRAINING, Split.TEST} <= {
+        *map(split_of, words)
+    }
 
 
 def is_place_of_lists(folders: Iterable[str]) -> bool:
