@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Literal, TypeAlias, TypedDict, TypeVar
 
+from fedward_cli import runs
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.installation import require
@@ -126,12 +127,15 @@ class Run:
             if mean.value is not None
         ]
 
+    def _opened(self) -> runs.Run:
+        return runs.Run(self.folder, self.result)
+
     def __str__(self) -> str:
-        return _as_text(summary.whole_summary(self.result, self.folder))
+        return _as_text(summary.whole_summary(self._opened()))
 
     def _repr_html_(self) -> str:
-        printed = list(findings(self.result, self.folder)) if self._has_printed_cautions else []
-        return as_html(summary.whole_summary(self.result, self.folder), printed)
+        printed = list(findings(self._opened())) if self._has_printed_cautions else []
+        return as_html(summary.whole_summary(self._opened()), printed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +180,7 @@ class Comparison:
         counts_cases = any(run.result.counted == "case" for run in self.runs.values())
         yield from summary_parts(tables_of((*self.scores, *self.healthy), "case" if counts_cases else "patient"))
         yield from self._cautions()
-        yield from map(finding_line, bias_notes((run.result, run.folder) for run in self.runs.values()))
+        yield from map(finding_line, bias_notes(runs.Run(run.folder, run.result) for run in self.runs.values()))
 
 
 class ComparisonFailedError(RuntimeError):
@@ -191,7 +195,7 @@ class RunFailedError(RuntimeError):
     """A run has failed; `run` has its results so far."""
 
     def __init__(self, failed: Run) -> None:
-        super().__init__("\n".join(summary.problems(failed.result, failed.folder)).removeprefix("error: "))
+        super().__init__("\n".join(summary.problems(runs.Run(failed.folder, failed.result))).removeprefix("error: "))
         self.run = failed
 
 
@@ -309,7 +313,7 @@ def _run_job(job: JobFile, out: Path | None, *, quiet: bool) -> Run:
     finished = Run(folder.resolve(), result)
     if result.state != "Completed":
         raise RunFailedError(finished)
-    for line in [*summary.headlines(result), *summary.problems(result, folder, view.printed)]:
+    for line in [*summary.headlines(result), *summary.problems(runs.Run(folder, result), view.printed)]:
         view.say(line)
     return replace(finished, _has_printed_cautions=not quiet)
 

@@ -13,6 +13,7 @@ from tests.unit.imaging.classification.factories import published_backbone
 
 from fedward_cli.records import read_result
 from fedward_cli.report.paired.cases import held_out_cases
+from fedward_cli.runs import Run
 
 pytestmark = [
     pytest.mark.process,
@@ -71,4 +72,4 @@ def test_scores_and_predictions_are_those_of_the_patients_mean_logits(tmp_path):
     assert {each.cases for each in result.subgroups if (each.split, each.metric) == ("external", "auc")} == {12}
     assert "pooled over 24 patients" in printed
     # A comparison finds a changed patient by the digest of their tiles.
-    assert len({each.content for each in held_out_cases(out, result).values() if each.site == "west"}) == 24
+    assert len({each.content for each in held_out_cases(Run(out, result)).values() if each.site == "west"}) == 24

@@ -134,7 +134,7 @@ def compare(
         print_note(note)
     for warning in (*compared.closing_warnings, *paired.warnings):
         warn(f"warning: {warning}")
-    for finding in bias_notes((run.result, run.folder) for run in outcome.completed):
+    for finding in bias_notes(outcome.completed):
         warn(finding_line(finding))
     for training, cause in outcome.failures.items():
         warn(f"error: {training}: {cause}")

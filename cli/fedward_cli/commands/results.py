@@ -84,14 +84,14 @@ def report(
 
 def _summarise(folder: Path) -> None:
     """Print the scores and findings of a fetched job, as a local run does when it ends."""
-    from fedward_cli.records import read_result
+    from fedward_cli.runs import Run
     from fedward_cli.terminal import summary
     from fedward_cli.terminal.cautions import findings
 
-    result = read_result(folder)
-    for line in summary.scores(result, folder):
+    run = Run.open(folder)
+    for line in summary.scores(run):
         typer.echo(printable(line))
-    for line in findings(result, folder):
+    for line in findings(run):
         warn(line)
 
 

@@ -255,12 +255,14 @@ def _save(job: JobFile, file: Path, *, has_own_policies: bool) -> None:
 
 def _summarise(result: Result, folder: Path, printed: list[str]) -> int:
     """Print how a run ended, and return the exit code."""
+    from fedward_cli.runs import Run
     from fedward_cli.terminal import summary
 
-    for line in summary.scores(result, folder):
+    run = Run(folder, result)
+    for line in summary.scores(run):
         typer.echo(printable(line))
-    for line in summary.problems(result, folder, printed):
+    for line in summary.problems(run, printed):
         warn(line)
-    for line in summary.next_steps(result, folder):
+    for line in summary.next_steps(run):
         typer.echo(printable(line))
     return {"Stopped": INTERRUPTED, "Failed": FAILED}.get(result.state, 0)

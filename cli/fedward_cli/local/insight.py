@@ -68,7 +68,7 @@ def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> I
             continue
         has_no_common_fault = site.label_check is not None and site.label_check.reason == NO_FAULT
         may_leave = allowance_of(plan, site.name, job.policies[site.name].spec).min_cases <= 1
-        if has_no_common_fault and may_leave and contradicted_cases(folder, site.name):
+        if has_no_common_fault and may_leave and contradicted_cases(folder, plan, site.name):
             yield Problem(
                 reason=LABELS_CONTRADICTED,
                 site=site.name,

@@ -38,7 +38,7 @@ from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.outdated import changed_sites, reading_data
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import check_trainer_installed
-from fedward_cli.local.running import Run
+from fedward_cli.local.running import LocalRun
 from fedward_cli.local.seen_cases import leave_out_seen_cases
 from fedward_cli.local.tracker import check_installed, tracked
 from fedward_cli.records import (
@@ -130,7 +130,7 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
                 view.say(f"warning: {warning}")
             announce_duration(job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
-            run = Run(folder, job, attempt, view, stop, cautions, found)
+            run = LocalRun(folder, job, attempt, view, stop, cautions, found)
             return asyncio.run(run.supervised(before, report=report))
     finally:
         view.close()

@@ -81,7 +81,7 @@ _Task = asyncio.Task[int]
 
 
 @dataclass(slots=True)
-class Run:
+class LocalRun:
     """One attempt of a local run, which starts the processes, watches them and writes the result."""
 
     folder: Folder

@@ -27,7 +27,14 @@ from fedward_cli.records.files import (
     write_record,
 )
 from fedward_cli.records.metrics import Mean, Metrics, shown_metric
-from fedward_cli.records.preparation import Choice, Configuration, Warnings, read_configuration, read_warnings
+from fedward_cli.records.preparation import (
+    Choice,
+    Configuration,
+    Warnings,
+    read_configuration,
+    read_data_check,
+    read_warnings,
+)
 from fedward_cli.records.reading import read_result, scores_of
 from fedward_cli.records.result import (
     Classification,
@@ -94,6 +101,7 @@ __all__ = [
     "read_baselines",
     "read_closed",
     "read_configuration",
+    "read_data_check",
     "read_result",
     "read_rounds",
     "read_warnings",

@@ -19,7 +19,7 @@ from fedward_cli.report import charts, wording
 from fedward_cli.report.evaluated import evaluated_datasets, evaluated_model
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.joined_folds import ALL_FOLDS, JoinedFolds
-from fedward_cli.report.model_card import read_settings
+from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.continued import have_common_origin
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained
@@ -28,6 +28,7 @@ from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.spreadsheets import write_scores_by_run
 from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.runs import Run
 from fedward_protocol.files import write_file
 from fedward_protocol.plan.effects import SplitEffect, fields_where
 from fedward_protocol.scores.clinical import OF_LESIONS
@@ -59,19 +60,18 @@ class RunComparison:
             if paths.count(path) > 1:
                 raise InputError(f"{given}: is given twice; name different runs")
         self.names = short_names(paths)
-        self.results = [read_result(path) for path in paths]
+        self._runs = [Trained(path, read_result(path), name) for name, path in zip(self.names, paths, strict=True)]
+        self.results = [run.result for run in self._runs]
         self.are_evaluations = all(result.only_tests for result in self.results)
-        self._paths = paths
         self._boards = [{each.split: each for each in scoreboard(result)} for result in self.results]
-        self._findings = list(map(findings_of, self.results, paths))
-        self._settings = [read_settings(path) for path in paths]
-        runs = zip(self.names, paths, self.results, strict=True)
-        self._paired = PairedScores([Trained(name, path, result) for name, path, result in runs], self.names[0])
+        self._findings = list(map(findings_of, self._runs))
+        self._settings = list(map(settings_of, self._runs))
+        self._paired = PairedScores(self._runs, self.names[0])
         self.folds: JoinedFolds | None = None
         self._why_not_joined = ""
         if len({each[_FOLD] for each in self._settings if _FOLD in each}) > 1:
             try:
-                self.folds = JoinedFolds(Partition(dict(zip(paths, self.results, strict=True))))
+                self.folds = JoinedFolds(Partition(self._runs))
             except NoPartitionError as error:
                 self._why_not_joined = printable(f"warning: The folds are not joined: {error}.")
 
@@ -106,7 +106,7 @@ class RunComparison:
 
     def facts(self) -> Table:
         """Return a table of each run's state, duration and cost, and of each evaluation's model and datasets."""
-        facts = list(map(_facts, self._paths, self.results))
+        facts = list(map(_facts, self._runs))
         names = dict.fromkeys(name for each in facts for name in each)
         return Table(["run", *self.names], [[name, *(each.get(name, UNKNOWN) for each in facts)] for name in names])
 
@@ -286,11 +286,12 @@ def _folds(result: Result) -> list[tuple[str, int]]:
     return [(site.name, site.validation_fold) for site in result.sites if site.validation_fold is not None]
 
 
-def _facts(out: Path, result: Result) -> dict[str, str]:
+def _facts(run: Run) -> dict[str, str]:
+    result = run.result
     if result.only_tests:
         return {
             "state": result.state,
-            "model": evaluated_model(out, result),
+            "model": evaluated_model(run),
             "model's SHA-256": result.model.digest[:12] if result.model else UNKNOWN,
             "evaluated on": evaluated_datasets(result),
             "duration": wording.duration(result),

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
-from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.guarantee import Scope
 from fedward_cli.privacy.spent import UNPROTECTED, guarantee_of, patient_loss, score_loss, update_loss
 from fedward_cli.privacy.wording import summed_sites
 from fedward_cli.records import Network, Result, SiteResult
+from fedward_cli.runs import Run
 from fedward_cli.tasks import commands_of
 
 
@@ -61,13 +59,10 @@ def notes(result: Result) -> Iterator[str]:
     yield f"{UNPROTECTED} They are outside any privacy guarantee."
 
 
-def task_notes(out: Path, result: Result) -> list[str]:
+def task_notes(run: Run) -> list[str]:
     """Return the built-in task's own warnings about what its updates reveal, unless noise protected all of them."""
-    if all(_is_protected(site, result) for site in result.sites if site.nbytes_up):
-        return []
-    try:
-        plan = Folder(out).read_plan()
-    except (OSError, InputError):  # only a run's owner may open its plan
+    plan, result = run.plan, run.result
+    if plan is None or all(_is_protected(site, result) for site in result.sites if site.nbytes_up):
         return []
     commands = commands_of(plan)
     return commands.cautions(plan) if commands else []

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.folders.fold_tests import read_fold_test
-from fedward_cli.records import Score, read_configuration, scores_of
+from fedward_cli.records import Score, scores_of
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_cli.report import wording
-from fedward_cli.report.model_card import read_settings
+from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition
 from fedward_cli.report.scoreboard import OF_PATIENTS, scoreboard
 from fedward_cli.report.site_classes import SiteClasses, scored_classes
@@ -135,7 +135,7 @@ class JoinedFolds:
 
     def _differing_settings(self) -> list[str]:
         runs = self._partition.runs
-        settings = [read_settings(run.folder.out) for run in runs]
+        settings = [settings_of(run.opened) for run in runs]
         names = {name for each in settings for name in each if not name.startswith(_NO_PART_OF_THE_METHOD)}
         first, *others = map(_given_fields, runs)
         if first and all(each == first for each in others):  # planning from each fold's own data is part of the method
@@ -164,5 +164,5 @@ def _released(run: FoldRun, site: str) -> SiteEvaluation:
 
 def _given_fields(run: FoldRun) -> dict[str, object]:
     """Return what the user has set in an automatic local run besides its fold, and nothing for any other run."""
-    stored = read_configuration(run.folder.out)
+    stored = run.opened.configuration
     return stored.given | {"data": stored.given["data"] | {"fold": None}} if stored else {}

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
-from pathlib import Path
+from collections.abc import Iterator
 
 from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
-from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import unfitted_sites_by_job
-from fedward_cli.folders.run import Folder, plan_fields
-from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_baselines
+from fedward_cli.folders.run import plan_fields
+from fedward_cli.records import MODEL_CARD
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.missing_channels import missing_channels
-from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.tables import baseline_tables
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
@@ -26,6 +23,7 @@ from fedward_cli.report.study import study_section, with_local_training_sizes
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import healthy_share
+from fedward_cli.runs import Run
 from fedward_cli.tasks import shown_normalization, unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.classifier import has_exact_head
@@ -52,15 +50,15 @@ _BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "d
 """The settings that the card lists only for built-in tasks, because other programs may ignore them."""
 
 
-def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], board: list[SplitScores]) -> None:
-    """Write `model-card.md` into the run's folder `out`. It contains neither pictures nor paths."""
-    settings = read_settings(out)
+def write_model_card(run: Run, board: list[SplitScores]) -> None:
+    """Write `model-card.md` into the run's folder. It contains neither pictures nor paths."""
+    result, records, baselines = run.result, run.rounds, run.baselines
+    settings = settings_of(run)
     wanted = _METHOD + _BUILT_IN_METHOD if result.is_built_in else _METHOD
     method = {name: value for name, value in settings.items() if name.startswith(wanted)}
-    if is_linear_head(out) and method.get("aggregation.algorithm") == "FedAvg":
+    if run.is_linear_head and method.get("aggregation.algorithm") == "FedAvg":
         del method["aggregation.algorithm"]  # it only carries the gradients, as a note says
     filters = data.filters(records)
-    baselines = read_baselines(out)
     privacy = [
         [
             site.name,
@@ -73,39 +71,38 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
     text = render(
         "model-card.md.jinja",
         result=result,
-        title=run_title(out, result),
+        title=run_title(run),
         board=board,
         compared=baseline_tables(baselines.shown, result) if baselines else [],
         subgroups=list(subgroup_sections(result)),
         missing_channels=list(missing_channels(result, board, records)),
-        prediction_checks=list(prediction_checks(out, result, board)),
-        study=study_section(with_local_training_sizes(out, result), board, settings),
-        is_fitted_anew=bool(is_linear_head(out) and result.model and result.model.round),
-        unfitted_ancestors=_unfitted_ancestors(out),
+        prediction_checks=list(prediction_checks(run, board)),
+        study=study_section(with_local_training_sizes(run), board, settings),
+        is_fitted_anew=bool(run.is_linear_head and result.model and result.model.round),
+        unfitted_ancestors=_unfitted_ancestors(run),
         method=Table(["setting", "value"], list(method.items())),
-        notes=list(_method_notes(out, result)),
+        notes=list(_method_notes(run)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
-        task_notes=guarantees.task_notes(out, result),
-        findings=findings_of(result, out),
-        classes=site_classes(out, board),
+        task_notes=guarantees.task_notes(run),
+        findings=findings_of(run),
+        classes=site_classes(run.checked, board),
         limits=[*limits(board, result), *unit_notes(board, result)],
     )
-    write_file(out / MODEL_CARD, text)
+    write_file(run.folder / MODEL_CARD, text)
 
 
-def _unfitted_ancestors(out: Path) -> dict[str, tuple[str, ...]]:
+def _unfitted_ancestors(run: Run) -> dict[str, tuple[str, ...]]:
     try:
-        return unfitted_sites_by_job(Folder(out).weights.readlink())
+        return unfitted_sites_by_job(run.files.weights.readlink())
     except OSError:  # only a local run that started from weights has this link, and only its owner can read it
         return {}
 
 
-def _method_notes(out: Path, result: Result) -> Iterator[str]:
+def _method_notes(run: Run) -> Iterator[str]:
     """Yield how updates were combined, where the first weights came from, and which post-processing applies."""
-    folder = Folder(out)
-    try:
-        plan = folder.read_plan()
-    except (OSError, InputError):
+    folder, result = run.files, run.result
+    plan = run.plan
+    if plan is None:
         return
     yield from _aggregation_notes(plan)
     if healthy := result.sites_with(Trait.NO_FINDINGS):
@@ -170,14 +167,13 @@ def _weighting(plan: Plan) -> str:
     return f"Each site was weighted by {weight}."
 
 
-def read_settings(out: Path) -> dict[str, str]:
-    """Return the settings that had an effect in the run in `out`, as text by the path of their field in the plan.
+def settings_of(run: Run) -> dict[str, str]:
+    """Return the settings that had an effect in a run, as text by the path of their field in the plan.
 
     The result is empty if the plan cannot be read, as when the folder was passed on without its sub-folder `run/`.
     """
-    try:
-        plan = Folder(out).read_plan()
-    except (OSError, InputError):
+    plan = run.plan
+    if plan is None:
         return {}
     unused = tuple(f"{path}." for path in unused_fields(plan))
     fields = {name: value for name, value in plan_fields(plan).items() if not f"{name}.".startswith(unused)}

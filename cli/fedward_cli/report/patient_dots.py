@@ -11,13 +11,13 @@ import zlib
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from statistics import fmean, median
 
 from fedward_cli.errors import InputError
-from fedward_cli.records import SPLITS, Result, Split
+from fedward_cli.records import SPLITS, Split
 from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.wording import split_term
+from fedward_cli.runs import Run
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,12 +33,13 @@ class Strip:
         return median(self.values)
 
 
-def patient_strips(out: Path, result: Result) -> list[Strip]:
+def patient_strips(run: Run) -> list[Strip]:
     """Return a strip for each site's test patients, or for its validation patients if the run has no test."""
+    result = run.result
     if not result.regions:
         return []
     try:
-        cases = held_out_cases(out, result).values()
+        cases = held_out_cases(run).values()
     except (OSError, InputError, ValueError, EOFError, zlib.error):
         # The rest of the report does not depend on the trainers' files.
         return []

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
-from fedward_cli.records.preparation import read_data_check
+from fedward_cli.records import Warnings
 from fedward_cli.report.class_table import class_table
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
@@ -20,12 +19,12 @@ class SiteClasses:
     caption: str
 
 
-def site_classes(out: Path, board: Sequence[SplitScores] = ()) -> SiteClasses | None:
-    """Return the classes that the data check has stored in `out`, or else those of the validation scores.
+def site_classes(checked: Warnings, board: Sequence[SplitScores] = ()) -> SiteClasses | None:
+    """Return the classes that the data check has stored, or else those of the validation scores.
 
     A cluster's job has only the scores, whose counts have passed each site's policy. Counts with noise get no table.
     """
-    if table := class_table(read_data_check(out).classes):
+    if table := class_table(checked.classes):
         return SiteClasses(table, "The table counts training and validation cases. A dash means at most one patient.")
     validation = next((each for each in board if each.split == "validation"), None)
     if validation and (table := scored_classes(validation)):

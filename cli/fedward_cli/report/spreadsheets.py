@@ -11,14 +11,17 @@ from fedward_cli.records.rounds import overall_loss_curve
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report.data import overall_curves
 from fedward_cli.report.scoreboard import scoreboard
+from fedward_cli.report.study import with_local_training_sizes
 from fedward_cli.report.wording import curve_cases
+from fedward_cli.runs import Run
 from fedward_protocol.files import write_file
 from fedward_protocol.spreadsheets import csv_text
 
 
-def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> None:
+def write_tables(run: Run) -> None:
     """Write `scores.csv`, `sites.csv`, `rounds.csv`, and for a classifier `roc.csv` and `calibration.csv`."""
-    folder = out / TABLES
+    result = with_local_training_sizes(run)
+    folder = run.folder / TABLES
     folder.mkdir(exist_ok=True)
     write_csv(folder / "scores.csv", (*Score.model_fields, "alone"), _scores(result))
     fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans")]
@@ -29,7 +32,7 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     write_csv(
         folder / "rounds.csv",
         ("round", "split", "site", "metric", "value", "overall"),
-        _rounds(records, curve_cases(result)),
+        _rounds(run.rounds, curve_cases(result)),
     )
     _write_subgroups(folder / "subgroups.csv", result)
     if result.roc:

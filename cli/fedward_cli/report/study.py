@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
-from fedward_cli.folders.run import Folder
 from fedward_cli.records import Result, SiteResult, Split
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import plural, split_term
+from fedward_cli.runs import Run
 from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.datasets.traits import Trait
 
@@ -142,24 +141,25 @@ def training_size(site: SiteResult, result: Result) -> str:
     return str(_training(site, result))
 
 
-def with_local_training_sizes(out: Path, result: Result) -> Result:
+def with_local_training_sizes(run: Run) -> Result:
     """Fill in the training sizes that secure aggregation hides from the hub. Only a local run's folder has them."""
+    result = run.result
     if not (result.network and result.network.is_secure):
         return result
     sites = []
     for site in result.sites:
-        size = site.training_cases or _count_training(out, site, result)
+        size = site.training_cases or _count_training(run, site)
         sites.append(site.model_copy(update={"training_cases": size}))
     return result.model_copy(update={"sites": tuple(sites)})
 
 
-def _count_training(out: Path, site: SiteResult, result: Result) -> int:
+def _count_training(run: Run, site: SiteResult) -> int:
     try:
-        members = CohortFolder.of_trainer(Folder(out).trainer(site.name)).read_fixed().members
+        members = CohortFolder.of_trainer(run.files.trainer(site.name)).read_fixed().members
     except (OSError, ValueError):  # only a run's owner can read its cohorts
         return 0
     patients = [each.patient for each in members if each.split == "training" and not each.has_left]
-    return len(set(patients)) if _counts_patients(site, result) else len(patients)
+    return len(set(patients)) if _counts_patients(site, run.result) else len(patients)
 
 
 def _counts_patients(site: SiteResult, result: Result) -> bool:

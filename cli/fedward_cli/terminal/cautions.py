@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
-from fedward_cli.folders.run import Folder
-from fedward_cli.records import Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.labels import contradicted_cases
 from fedward_cli.report.wording import plural
+from fedward_cli.runs import Run
 from fedward_protocol.findings import Code, Finding
 from fedward_protocol.label_check.verdicts import NOT_REPORTED, WARNINGS
 from fedward_protocol.text import listed
@@ -42,14 +40,14 @@ def is_for_report_only(finding: Finding) -> bool:
     return finding.severity == "note" and finding.code in _BACKGROUND
 
 
-def findings(result: Result, folder: Path, printed: Sequence[str] = ()) -> Iterator[str]:
+def findings(run: Run, printed: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines with a run's errors and warnings, and with the notes that matter to a reader of its scores.
 
     Args:
         printed: The messages that the command has printed so far. One line refers to the warnings among them.
     """
     earlier = []
-    for finding in findings_of(result, folder):
+    for finding in findings_of(run):
         if is_for_report_only(finding):
             continue
         if is_needless_repeat(finding, printed):
@@ -57,7 +55,7 @@ def findings(result: Result, folder: Path, printed: Sequence[str] = ()) -> Itera
             continue
         yield finding_line(finding)
         if finding.severity != "note":
-            yield from _pages(finding, folder)
+            yield from _pages(finding, run)
     if earlier:
         yield f"warning: {refer_to_earlier(earlier)}"
 
@@ -84,11 +82,11 @@ def is_needless_repeat(finding: Finding, printed: Sequence[str]) -> bool:
     return False
 
 
-def _pages(finding: Finding, folder: Path) -> Iterator[str]:
+def _pages(finding: Finding, run: Run) -> Iterator[str]:
     """Yield a line with the path of each page that shows the doubtful labels behind a finding.
 
     The lines may name cases. Only terminal output does so, because reports are shared with others.
     """
-    for site, page in label_pages(finding, folder).items():
-        cases = contradicted_cases(Folder(folder), site) if finding.code == LABELS_CONTRADICTED else []
-        yield f"  see {listed(cases, 3)} in {folder / page}" if cases else f"  see {folder / page}"
+    for site, page in label_pages(finding, run).items():
+        cases = contradicted_cases(run.files, run.required_plan(), site) if finding.code == LABELS_CONTRADICTED else []
+        yield f"  see {listed(cases, 3)} in {run.folder / page}" if cases else f"  see {run.folder / page}"

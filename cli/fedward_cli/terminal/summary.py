@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
-from pathlib import Path
 
 from fedward_cli.errors import printable
-from fedward_cli.records import REPORT, Result, Score, read_baselines
+from fedward_cli.records import REPORT, Result, Score
 from fedward_cli.records.confusion import PREDICTIVE_VALUES, SENSITIVITY
 from fedward_cli.records.derived import BALANCED_ACCURACY, WITHIN_SITES
 from fedward_cli.report import wording
 from fedward_cli.report.evaluated import run_title
-from fedward_cli.report.findings.course import has_local_tensors
 from fedward_cli.report.overview import STEPS_ALONE
 from fedward_cli.report.paired.tables import baseline_tables, summary_lines
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.runs import Run
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.cautions import findings
 from fedward_protocol.kept_models import CASES
@@ -30,9 +29,9 @@ _DETAILS_OF_CLASSIFIERS = (*PREDICTIVE_VALUES, "log_loss")
 """The metrics of a built-in classifier that only the report shows."""
 
 
-def scores(result: Result, folder: Path) -> Iterator[str]:
+def scores(run: Run) -> Iterator[str]:
     """Yield the lines with a completed run's overall scores, followed by those of its sites."""
-    return as_lines(_scores(result, folder))
+    return as_lines(_scores(run))
 
 
 def headlines(result: Result) -> list[str]:
@@ -40,12 +39,13 @@ def headlines(result: Result) -> list[str]:
     return [_headline(split, split.headline, result) for split in _shown_splits(result) if split.headline]
 
 
-def whole_summary(result: Result, folder: Path) -> Iterator[str | Table]:
+def whole_summary(run: Run) -> Iterator[str | Table]:
     """Yield a run's scores, its cautions and the path of its report, for callers in Python."""
+    result, folder = run.result, run.folder
     if result.state != "Completed":
         yield f"{result.name}: {result.state}, {result.rounds_done} of {result.rounds_planned} rounds done"
-    yield from _scores(result, folder)
-    yield from findings(result, folder)
+    yield from _scores(run)
+    yield from findings(run)
     if (folder / REPORT).exists():
         yield f"report: {folder / REPORT}"
 
@@ -62,26 +62,27 @@ def as_lines(parts: Iterable[str | Table]) -> Iterator[str]:
             yield from (f"  {row}" for row in rows)
 
 
-def problems(result: Result, folder: Path, printed: Sequence[str] = ()) -> Iterator[str]:
+def problems(run: Run, printed: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines with a local run's findings, without repeating the messages in `printed`.
 
     A last line says how to resume a stopped run, or where the logs of a failed run are.
     """
-    yield from findings(result, folder, printed)
-    if result.state == "Stopped":
+    yield from findings(run, printed)
+    if run.result.state == "Stopped":
         yield "stopped; run the same command again to resume"
-    elif result.state == "Failed":
-        yield f"logs: {folder / 'logs'}"
+    elif run.result.state == "Failed":
+        yield f"logs: {run.folder / 'logs'}"
 
 
-def next_steps(result: Result, folder: Path) -> Iterator[str]:
+def next_steps(run: Run) -> Iterator[str]:
     """Yield how to use the model of a completed run, and the page to open."""
+    result, folder = run.result, run.folder
     if result.state != "Completed":
         return
     if result.only_tests:
         site = result.sites[0].name if len(result.sites) == 1 else "SITE"
         yield f"cases:  {folder / 'run/trainers' / site / CASES}"
-    elif has_local_tensors(result, folder):
+    elif run.has_local_tensors:
         store = shlex.quote(str(folder / "run/gateways/SITE"))
         yield f"next:   fedward models get {result.name} --from {store} --out MODEL"
     elif result.task:
@@ -93,13 +94,14 @@ def next_steps(result: Result, folder: Path) -> Iterator[str]:
     yield f"report: {folder / REPORT}"
 
 
-def _scores(result: Result, folder: Path) -> Iterator[str | Table]:
+def _scores(run: Run) -> Iterator[str | Table]:
+    result = run.result
     if result.state != "Completed":
         return
     shown = _shown_splits(result)
     yield ""
     if result.only_tests:
-        yield run_title(folder, result)
+        yield run_title(run)
     for split in shown:
         yield from _result(split, result)
     if not shown:
@@ -115,7 +117,7 @@ def _scores(result: Result, folder: Path) -> Iterator[str | Table]:
     for split in shown:
         yield from _sites(split, result)
         yield from _by_presence(split)
-    if baselines := read_baselines(folder):
+    if baselines := run.baselines:
         yield from summary_lines(baseline_tables(baselines.shown, result))
         yield from (f"warning: {each}" for each in baselines.warnings)
 

@@ -11,6 +11,7 @@ from tests.unit.cli.runs import result as made_up_result
 from tests.unit.server.aggregator_bench import update_arrived
 from tests.unit.server.journaled_runs import Run, dice
 
+from fedward_cli import runs as opened
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.evaluation import evaluation_request
@@ -138,7 +139,7 @@ def _warnings(findings):
 
 def warns_once_everywhere(job, _):
     out = job.folder.out
-    codes = _warnings(assert_same_findings("\n".join(problems(read_result(out), out)), out))
+    codes = _warnings(assert_same_findings("\n".join(problems(opened.Run.open(out))), out))
     if job.absence.is_fitted:
         assert "RoundClosed" in codes
         assert not {"ModelNotFitted", *WARNINGS} & set(codes)
@@ -184,7 +185,7 @@ def describes_a_run_of_an_earlier_release(job, out):
 
     result = read_result(out)
     assert (list(result.model.sites.trained), result.model.sites.missing) == (sites["trained"], sites["missing"])
-    assert ("DisagreementUnexplained" in _warnings(findings_of(result, out))) == job.absence.is_fitted
+    assert ("DisagreementUnexplained" in _warnings(findings_of(opened.Run(out, result)))) == job.absence.is_fitted
 
 
 def does_not_blame_the_labels(job, _):

@@ -24,7 +24,7 @@ from fedward_cli.local.compare.folds import FoldedDesign, jobs_of_folds, with_fi
 from fedward_cli.local.compare.further_changes import further_changes
 from fedward_cli.local.compare.page import write_comparison
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
-from fedward_cli.local.compare.sequence import Outcome, Run, train_all
+from fedward_cli.local.compare.sequence import Outcome, RunJob, train_all
 from fedward_cli.local.compare.simulated_sites import with_simulated_sites
 from fedward_cli.local.compare.trainings import Design, Training, run_folder_of, with_seed
 from fedward_cli.local.compare.variants import FEDERATED, Variant, reference_of
@@ -59,7 +59,7 @@ def compare(
     request: Request,
     variants: Sequence[Variant],
     out: Path,
-    run: Run,
+    run: RunJob,
     new_view: Callable[[], View],
     *,
     seeds: int = 1,

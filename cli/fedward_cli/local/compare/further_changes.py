@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.local.compare.variants import ALONE, FEDERATED, Variant, reference_of
-from fedward_cli.report.model_card import read_settings
+from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.scores import Trained
 from fedward_protocol.plan.effects import effect_of
 from fedward_protocol.text import listed
@@ -34,7 +34,7 @@ def further_changes(variants: Sequence[Variant], runs: Sequence[Trained]) -> Ite
     by_name = {each.name: each for each in variants}
     rows: dict[str, _Row] = {}
     for run in runs:
-        if settings := read_settings(run.folder):
+        if settings := settings_of(run):
             row = _Row(by_name[run.variant], settings)
             if fields := _further_fields(row, first := rows.setdefault(run.variant, row)):
                 yield f"The run ({run}) differs from that row's first seed in {_with_values(fields, row, first)}."

@@ -12,10 +12,10 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.compare.variants import FEDERATED
-from fedward_cli.records import REPORT, SPLITS
+from fedward_cli.records import REPORT, SPLITS, read_data_check
 from fedward_cli.report.comparison import differing_settings
 from fedward_cli.report.joined_folds import JoinedFolds
-from fedward_cli.report.model_card import read_settings
+from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained, training_name
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
@@ -98,7 +98,7 @@ def _classes(out: Path, paired: PairedScores, joined: Mapping[str, JoinedFolds])
         # A fold's data check leaves out its test patients. The variant with the most sites shows everybody.
         tables = filter(None, (folds.classes() for folds in joined.values()))
         return max(tables, key=lambda classes: len(classes.table.header), default=None)
-    checked = [*(run.folder for run in paired.runs if run.variant == FEDERATED), out]
+    checked = [*(run.checked for run in paired.runs if run.variant == FEDERATED), read_data_check(out)]
     return next(filter(None, map(site_classes, checked)), None)
 
 
@@ -125,15 +125,15 @@ def _joined_folds(paired: PairedScores) -> Iterator[tuple[str, JoinedFolds]]:
         name = training_name(first.variant, first.result.seed)
         folds = [run for run in paired.trainings if training_name(run.variant, run.result.seed) == name]
         with suppress(NoPartitionError):
-            yield name, JoinedFolds(Partition({run.folder: run.result for run in folds}))
+            yield name, JoinedFolds(Partition(folds))
 
 
 def _settings(runs: Sequence[Trained]) -> Table:
     """Return the settings in which the variants differ, from the first run of each."""
-    folders: dict[str, Path] = {}
+    first: dict[str, Trained] = {}
     for run in runs:
-        folders.setdefault(run.variant, run.folder)
-    table = differing_settings(list(folders), [read_settings(folder) for folder in folders.values()])
+        first.setdefault(run.variant, run)
+    table = differing_settings(list(first), [settings_of(run) for run in first.values()])
     return Table(table.header, [row for row in table.rows if row[0] != "seed"])
 
 

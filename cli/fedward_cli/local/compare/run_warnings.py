@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 
-from fedward_cli.records import DataWarning, Result, read_warnings
+from fedward_cli.records import DataWarning
 from fedward_cli.records.findings import CASES_SET_ASIDE, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, TEST_EMPTY
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
 from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.weaknesses import POOR_MODEL
+from fedward_cli.runs import Run
 from fedward_cli.terminal.cautions import is_needless_repeat, refer_to_earlier
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
@@ -63,11 +63,11 @@ def warnings_of_runs(
     for run in sorted(runs, key=lambda each: each.variant in baselines):
         settled: set[str] = set()
         if run.variant in baselines and (federated or checked is not None):
-            settled.update(each.code for each in read_warnings(run.folder))
+            settled.update(each.code for each in run.checked.warnings)
         if run.variant in baselines and federated:  # only a model of all sites can compare their labels
             settled.update((*WARNINGS, LABELS_CONTRADICTED))
             settled.update(CAUSES)  # other sites' scans are expected to be unlike those of a site alone
-        for finding in findings_of(run.result, run.folder):
+        for finding in findings_of(run):
             if run.fold is not None and TEST_EMPTY in finding.message and _is_tested_in_other_folds(run, runs):
                 continue
             if finding.severity != "note" and finding.code not in settled:
@@ -88,11 +88,11 @@ def _without_repeats(warnings: Iterable[tuple[Finding, str]], printed: Sequence[
         yield refer_to_earlier(earlier)
 
 
-def bias_notes(runs: Iterable[tuple[Result, Path]]) -> list[Finding]:
-    """Return each note that the data may bias the scores once, given the runs' results and folders."""
+def bias_notes(runs: Iterable[Run]) -> list[Finding]:
+    """Return each note that the data may bias the scores once."""
     notes: dict[str, Finding] = {}
-    for result, folder in runs:
-        for finding in findings_of(result, folder):
+    for run in runs:
+        for finding in findings_of(run):
             if finding.severity == "note" and finding.code in _BIASES:
                 # A baseline's site can be a pool, whose name the user does not know.
                 notes.setdefault(finding.code, finding.model_copy(update={"sites": ()}))
@@ -102,7 +102,7 @@ def bias_notes(runs: Iterable[tuple[Result, Path]]) -> list[Finding]:
 def _is_tested_in_other_folds(run: Trained, runs: Sequence[Trained]) -> bool:
     """Return whether the sites without a test score in this fold have all of their test patients in other folds."""
     unscored = {site.name for site in run.result.sites} - _tested_sites(run)
-    if any(case.site in unscored for case in held_out_cases(run.folder, run.result).values()):
+    if any(case.site in unscored for case in held_out_cases(run).values()):
         # The fold has tested patients there, and their scores were withheld.
         return False
     folds = [each for each in runs if (each.variant, each.result.seed) == (run.variant, run.result.seed)]
@@ -123,11 +123,11 @@ def _add(causes: list[_Cause], finding: Finding, run: Trained) -> None:
 
 
 def _text(cause: _Cause) -> str:
-    finding, folder = cause.finding, cause.run.folder
+    finding, run = cause.finding, cause.run
     parts = [str(finding)]
-    if pages := label_pages(finding, folder).values():
-        parts.append(f"The cases are in {listed((f'{folder.name}/{page}' for page in pages), 2)}.")
-    if all(each.code != finding.code for each in read_warnings(folder)):  # all variants share the data
+    if pages := label_pages(finding, run).values():
+        parts.append(f"The cases are in {listed((f'{run.folder.name}/{page}' for page in pages), 2)}.")
+    if all(each.code != finding.code for each in run.checked.warnings):  # all variants share the data
         similar = [name for name in cause.similar if name not in cause.same]
         others = f", and similarly in {listed(similar, 4)}" if similar else ""
         parts.append(f"Found in {listed(cause.same, 4)}{others}.")

@@ -23,12 +23,13 @@ from fedward_cli.records import Duration, Record, Result, parse, read_result, wr
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.wording import plural
+from fedward_cli.runs import Run
 from fedward_cli.terminal.remaining import RemainingTime, in_words
 from fedward_cli.terminal.view import View
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.reasons import RefusedError
 
-Run = Callable[[JobFile, Path, View], Result]
+RunJob = Callable[[JobFile, Path, View], Result]
 """Runs or resumes a job in a folder, and closes the view."""
 
 
@@ -55,7 +56,7 @@ class Outcome:
 
 
 def train_all(
-    design: Design | FoldedDesign, trainings: Sequence[Training], run: Run, new_view: Callable[[], View]
+    design: Design | FoldedDesign, trainings: Sequence[Training], run: RunJob, new_view: Callable[[], View]
 ) -> Outcome:
     """Run the trainings that have not completed before. One that fails does not stop the others.
 
@@ -88,14 +89,14 @@ def train_all(
             if result.state == "Completed":
                 durations.append(_cost(training).seconds)
             elif not outcome.is_stopped:
-                outcome.failures[str(training)] = _failure(result, training.folder)
+                outcome.failures[str(training)] = _failure(Run(training.folder, result))
         if str(training) in outcome.failures:
             say(f"{training} has failed; the cause follows at the end")
     for training in trainings:
         if training.folder in results and results[training.folder].state == "Completed":
             variant, cpu_seconds = training.variant, _cost(training).cpu_seconds or None
             trained = Trained(
-                variant.name, training.folder, results[training.folder], variant.title, cpu_seconds, training.fold
+                training.folder, results[training.folder], variant.name, variant.title, cpu_seconds, training.fold
             )
             outcome.completed.append(trained)
     return outcome
@@ -109,7 +110,7 @@ def _announcement(total: int, missing: int, durations: Sequence[float]) -> str:
     return f"the comparison has {plural(total, 'training run')}{done}{estimate}"
 
 
-def _timed(design: Design | FoldedDesign, training: Training, run: Run, view: View) -> Result:
+def _timed(design: Design | FoldedDesign, training: Training, run: RunJob, view: View) -> Result:
     """Run a training, and add the time to its cost. A run that had completed is only checked against its job."""
     job = replace(design.job_to_run(training, view.say), is_baseline=training.variant.kind != FEDERATED)
     before = _progress_of(training)
@@ -160,9 +161,9 @@ def _has_completed(training: Training, rounds: int | None) -> bool:
     return False
 
 
-def _failure(result: Result, folder: Path) -> str:
-    errors = [str(each) for each in findings_of(result, folder) if each.severity == "error"]
-    return " ".join([*errors, f"The logs are in {folder / 'logs'}."])
+def _failure(run: Run) -> str:
+    errors = [str(each) for each in findings_of(run) if each.severity == "error"]
+    return " ".join([*errors, f"The logs are in {run.folder / 'logs'}."])
 
 
 class _TrainingView(View):

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
-from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
-from fedward_cli.records import Problem, Result, read_configuration
+from fedward_cli.records import Problem, Result
 from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
 from fedward_cli.report.data import explain
 from fedward_cli.report.findings.absence import absence_findings, is_due_to_absence
 from fedward_cli.report.wording import sentence
+from fedward_cli.runs import Run
 from fedward_protocol.findings import Finding
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
@@ -20,22 +18,23 @@ from fedward_protocol.unexchanged_tensors import UnexchangedTensors
 _REMEDIES = {DATA_CHANGED: "Earlier rounds used the old data. To train only on the current data, start a new run."}
 
 
-def course_findings(result: Result, out: Path) -> Iterator[Finding]:
+def course_findings(run: Run) -> Iterator[Finding]:
     """Yield the findings about a run's failure, problems, missed rounds, missing weights and local layers."""
+    result = run.result
     if failure := result.failure:
         when = f" in round {failure.round}" if failure.round else ""
         message = sentence(f"the job failed{when}: {explain(failure.reason, failure.detail)}")
         yield Finding(code=failure.reason, severity="error", message=message, remedy=failure.remedy)
     yield from (_of_problem(each, result) for each in result.problems if not is_due_to_absence(each, result))
     yield from absence_findings(result)
-    yield from _unexchanged_findings(out)
-    if (configuration := read_configuration(out)) and configuration.lacks_weights:
+    yield from _unexchanged_findings(run)
+    if run.configuration and run.configuration.lacks_weights:
         yield Finding(
             code="TrainedWithoutWeights",
             message="The pretrained weights were not available, so the model is probably worse than it could be.",
             remedy="Allow their download or set FEDWARD_PRETRAINED, and train again with a new --out folder.",
         )
-    if has_local_tensors(result, out):
+    if run.has_local_tensors:
         yield Finding(
             code="ModelIncomplete",
             severity="note",
@@ -44,21 +43,13 @@ def course_findings(result: Result, out: Path) -> Iterator[Finding]:
         )
 
 
-def _unexchanged_findings(out: Path) -> Iterator[Finding]:
+def _unexchanged_findings(run: Run) -> Iterator[Finding]:
     try:
-        unexchanged = UnexchangedTensors.read(Layout.read(Folder(out).model))
+        unexchanged = UnexchangedTensors.read(Layout.read(run.files.model))
     except (OSError, RefusedError):  # the run has no final model, or was passed on without it
         return
     for code, warning in unexchanged.warnings():
         yield Finding(code=code, message=sentence(warning.statement), remedy=sentence(warning.remedy))
-
-
-def has_local_tensors(result: Result, out: Path) -> bool:
-    """Return whether the job kept some of the model's tensors at each site instead of sharing them (`model.local`)."""
-    try:
-        return bool(Folder(out).read_plan().model.local)  # not every stored result records it
-    except (OSError, InputError):
-        return result.network is not None and result.network.has_local_tensors
 
 
 def _of_problem(problem: Problem, result: Result) -> Finding:

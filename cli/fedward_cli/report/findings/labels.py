@@ -10,11 +10,13 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_cli.report.findings.absence import absent_sites
+from fedward_cli.runs import Run
 from fedward_protocol.findings import Finding
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS
 from fedward_protocol.label_check.findings import Findings, findings_path, read_findings
 from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, NOT_REPORTED, WARNINGS, may_come_from_poor_fit
+from fedward_protocol.plan import Plan
 
 _FIRM_DOUBT_OF_MASK = 0.75
 """The doubt score, from 0 to 1, at or above which the model counts as firmly contradicting a case's mask.
@@ -64,13 +66,12 @@ def _too_small_for_a_verdict(result: Result) -> set[str]:
     return {site for site, cases in counts.items() if all(cases) and sum(cases) < FEWEST_PATIENTS}
 
 
-def contradicted_cases(folder: Folder, site: str) -> list[str]:
+def contradicted_cases(folder: Folder, plan: Plan, site: str) -> list[str]:
     """Return the cases at a local site whose labels the model contradicts firmly, the most doubtful first.
 
     Test cases are left out, because correcting just those labels would bias the test in favour of the model. In a
     cross-validation, each case is tested by some fold.
     """
-    plan = folder.read_plan()
     checked = read_findings(findings_path(folder.trainer(site)), plan)
     if checked is None or plan.data.fold:
         return []
@@ -87,14 +88,14 @@ def firmly_contradicted(checked: Findings) -> list[str]:
     return [each.case for each in checked.cases if each.note and each.doubt >= least]
 
 
-def label_pages(finding: Finding, out: Path) -> dict[str, Path]:
+def label_pages(finding: Finding, run: Run) -> dict[str, Path]:
     """Return, by site, the HTML page that shows the cases behind a finding about doubtful labels.
 
-    The paths are relative to the run's folder `out`. Only a local run has such pages.
+    The paths are relative to the run's folder. Only a local run has such pages.
     """
     if finding.code not in (*WARNINGS, MODEL_TOO_WEAK, NOT_REPORTED, LABELS_CONTRADICTED):
         return {}
-    folder = Folder(out)
+    folder = run.files
     pages = {site: folder.trainer(site) / LABELS_PAGE for site in finding.sites}
     # Only the owner of a run may look into its trainers' folders.
     return {site: page.relative_to(folder.out) for site, page in pages.items() if os.access(page, os.R_OK)}

@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.spent import protections
-from fedward_cli.records import RESULT, Result, read_rounds, write_record
+from fedward_cli.records import RESULT, Result, write_record
 from fedward_cli.records.findings import CLASS_TABLE, MODEL_NOT_FITTED, RESULT_OUTDATED, WRONG_LABELS_LEARNT
-from fedward_cli.records.preparation import read_data_check
 from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.data import filters
 from fedward_cli.report.findings.absence import passed_over_findings
@@ -22,6 +19,7 @@ from fedward_cli.report.findings.server_steps import short_step_findings
 from fedward_cli.report.score_caveats import score_findings
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.weaknesses import POOR_MODEL, model_findings
+from fedward_cli.runs import Run
 from fedward_cli.tasks import unused_fields
 from fedward_protocol.findings import SEVERITIES, Code, Finding
 from fedward_protocol.label_check.evidence import Cause
@@ -44,28 +42,27 @@ They mean that a patient's opt-out may have been ignored, or that all other find
 """
 
 
-def findings_of(result: Result, out: Path) -> tuple[Finding, ...]:
+def findings_of(run: Run) -> tuple[Finding, ...]:
     """Return the findings to show for a run of any release: each cause once, and the gravest first.
 
     Raises:
         InputError: a record in the run's folder is damaged.
     """
-    return tuple(each for each in _all_findings(result, out) if not each.shown_in)
+    return tuple(each for each in _all_findings(run) if not each.shown_in)
 
 
-def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
-    checked = read_data_check(out)
+def _all_findings(run: Run) -> tuple[Finding, ...]:
+    result, records, checked = run.result, run.rounds, run.checked
     board = scoreboard(result)
-    records = list(read_rounds(out))
     applied = filters(records)
     found = _merged(
         [
             *label_findings(result),
-            *course_findings(result, out),
+            *course_findings(run),
             *passed_over_findings(result, records),
             *choice_findings(result, records),
-            *short_step_findings(result, out, records),
-            *model_findings(board, result, applied, _unused_settings(out)),
+            *short_step_findings(run),
+            *model_findings(board, result, applied, unused_fields(run.plan) if run.plan else set()),
             *protections(result, applied, records),
             *data_findings(result, checked.warnings),
             *score_findings(board),
@@ -76,17 +73,10 @@ def _all_findings(result: Result, out: Path) -> tuple[Finding, ...]:
     return tuple(sorted(_with_one_poor_model(found), key=_gravity))
 
 
-def _unused_settings(out: Path) -> set[str]:
-    try:
-        return unused_fields(Folder(out).read_plan())
-    except (OSError, InputError):  # the folder was passed on without its plan
-        return set()
-
-
 def write_result(out: Path, result: Result) -> Result:
     """Write `result.json`, with the findings once the run has ended, and return what was written."""
     if result.state != "Running":
-        result = result.model_copy(update={"findings": _all_findings(result, out)})
+        result = result.model_copy(update={"findings": _all_findings(Run(out, result))})
     write_record(out / RESULT, result)
     return result
 

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
-from pathlib import Path
+from collections.abc import Iterator
 from statistics import median
 
-from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
-from fedward_cli.records import Result
-from fedward_cli.records.rounds import RoundRecord
 from fedward_cli.report.wording import plural
+from fedward_cli.runs import Run
 from fedward_protocol.findings import Finding
 from fedward_protocol.plan import FedAdam, FedYogi, NormClippedMean
 
@@ -22,18 +18,16 @@ _FEWEST_FULL_STEPS = 5
 """A job with enough rounds makes up for short steps, once they add up to this many whole updates."""
 
 
-def short_step_findings(result: Result, out: Path, records: Iterable[RoundRecord]) -> Iterator[Finding]:
+def short_step_findings(run: Run) -> Iterator[Finding]:
     """Yield a warning if the hub has applied so little of the updates that the model has hardly trained.
 
     Under secure aggregation the updates' lengths are unknown, so there is no such warning.
     """
-    norms = [record.update.norm for record in records if record.update and record.update.norm]
-    if not (norms and result.model and result.state == "Completed"):
+    result = run.result
+    norms = [record.update.norm for record in run.rounds if record.update and record.update.norm]
+    if not (norms and run.plan and result.model and result.state == "Completed"):
         return
-    try:
-        rule = Folder(out).read_plan().aggregation
-    except (OSError, InputError):  # the folder was passed on without its plan
-        return
+    rule = run.plan.aggregation
     if isinstance(rule, NormClippedMean):
         field, longest = "maxNorm", rule.max_norm
     elif isinstance(rule, FedAdam | FedYogi) and result.model.parameters:

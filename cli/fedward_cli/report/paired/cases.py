@@ -9,12 +9,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import key_file, members_by_name
 from fedward_cli.folders.run_data import UsedData, used_datasets
-from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.jobs.program_files import cohort_covers_labels
-from fedward_cli.records import Result, Split
+from fedward_cli.records import Split
+from fedward_cli.runs import Run
 from fedward_protocol.datasets.cohort import Member, sealed
 from fedward_protocol.datasets.pools import is_pool, unpooled_name
 from fedward_protocol.plan import metric_name
@@ -66,40 +65,39 @@ class ScoredCase:
     content: str = ""
 
 
-def held_out_cases(out: Path, result: Result) -> dict[CaseKey, ScoredCase]:
+def held_out_cases(run: Run) -> dict[CaseKey, ScoredCase]:
     """Return the scored test and external cases of a completed local run, or if it has none, its validation cases.
 
     A pooled dataset at an external site holds what other sites have held out, so its cases are not external. The
     result is empty for a job on a cluster, and for a program that reports no single cases.
     """
-    folder = Folder(out)
-    data = data_folders_of(folder)
+    data = run.data_folders
     if not data:
         return {}
-    plan = folder.read_plan()
+    plan = run.required_plan()
     external = [site for site in plan.sites if plan.is_external(site) and not is_pool(data[site])]
     own_split: Split = "test" if plan.data.test_share or external else "validation"
     found: dict[CaseKey, ScoredCase] = {}
     for site in plan.sites:
-        found |= _of_site(folder, result, site, "external" if site in external else own_split)
+        found |= _of_site(run, site, "external" if site in external else own_split)
     return found
 
 
-def _of_site(folder: Folder, result: Result, site: str, split: Split) -> dict[CaseKey, ScoredCase]:
+def _of_site(run: Run, site: str, split: Split) -> dict[CaseKey, ScoredCase]:
     # These are slow to import, and every report imports this module.
     from fedward_node.trainer.decisions import decided
     from fedward_node.trainer.evaluations import Evaluations
 
+    folder, result, plan = run.files, run.result, run.required_plan()
     if result.model is None:
         return {}
-    plan = folder.read_plan()
     digest = bytes.fromhex(result.model.announced_digest or result.model.digest)
     scores = Evaluations(folder.trainer(site), plan).scores(digest, "test" if plan.is_external(site) else split)
     if scores is None:
         return {}
     if result.decision_rule:  # the validation cases were scored before the thresholds were chosen
         scores = decided(scores, plan, result.decision_rule.thresholds())
-    data = data_folders_of(folder)[site]
+    data = run.data_folders[site]
     datasets = used_datasets(folder, site, data)
     is_pooled = is_pool(data)
     covers_labels = cohort_covers_labels(plan)

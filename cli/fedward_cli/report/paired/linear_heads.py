@@ -6,27 +6,16 @@ from collections.abc import Iterator, Mapping
 from itertools import permutations
 from pathlib import Path
 
-from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
-from fedward_cli.folders.trained_model import data_folders_of
-from fedward_protocol.classifier import has_exact_head
+from fedward_cli.runs import Run
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.plan import Plan
 
 _PLAIN_MEAN = {"algorithm": "FedAvg"}
 
 
-def is_linear_head(out: Path) -> bool:
-    """Return whether the run in `out` has fitted a linear head without noise."""
-    try:
-        return has_exact_head(Folder(out).read_plan())
-    except (OSError, InputError):  # only a run's owner may open its plan
-        return False
-
-
-def notes_on_equal_fits(runs: Mapping[str, Path]) -> Iterator[str]:
+def notes_on_equal_fits(runs: Mapping[str, Run]) -> Iterator[str]:
     """Yield a note for each federation whose fit is that of a pooled training. `runs` has a run of each variant."""
-    plans = {name: Folder(out).read_plan() for name, out in runs.items() if is_linear_head(out)}
+    plans = {name: run.plan for name, run in runs.items() if run.plan and run.is_linear_head}
     for (name, plan), (other, pooled) in permutations(plans.items(), 2):
         is_pair = len(plan.training_sites) > len(pooled.training_sites) == 1 and _has_same_loss(plan, pooled)
         if is_pair and _trained_on(runs[name], plan) == _trained_on(runs[other], pooled):
@@ -50,6 +39,6 @@ def _settings(plan: Plan) -> tuple[object, ...]:
     return features, plan.training.penalties, plan.rounds.count
 
 
-def _trained_on(out: Path, plan: Plan) -> set[Path]:
-    folders = (path for site, path in data_folders_of(Folder(out)).items() if site in plan.training_sites)
+def _trained_on(run: Run, plan: Plan) -> set[Path]:
+    folders = (path for site, path in run.data_folders.items() if site in plan.training_sites)
     return {each for path in folders for each in pooled_folders(path).values() or (path,)}

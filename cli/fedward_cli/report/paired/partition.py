@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, pairwise
-from pathlib import Path
 
-from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import contents_of
 from fedward_cli.folders.run_data import UsedData, training_data
@@ -17,6 +14,7 @@ from fedward_cli.records import Result
 from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.wording import plural
+from fedward_cli.runs import Run
 from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.plan import Fold, Plan
 from fedward_protocol.text import listed
@@ -37,18 +35,17 @@ class NoPartitionError(Exception):
 class FoldRun:
     """The local run or the fetched job of one fold."""
 
-    folder: Folder
-    result: Result
+    opened: Run
     plan: Plan
     fold: Fold
 
-    @classmethod
-    def read(cls, out: Path, result: Result) -> FoldRun | None:
-        """Return the run in `out`, or None if it has no readable plan that names a fold."""
-        with suppress(OSError, InputError):
-            plan = Folder(out).read_plan()
-            return cls(Folder(out), result, plan, plan.data.fold) if plan.data.fold else None
-        return None
+    @property
+    def folder(self) -> Folder:
+        return self.opened.files
+
+    @property
+    def result(self) -> Result:
+        return self.opened.result
 
     def datasets(self) -> dict[str, UsedData]:
         """Return the data that the fold has divided; none for a job on a cluster."""
@@ -58,9 +55,6 @@ class FoldRun:
 class Partition:
     """All folds of one cross-validation.
 
-    Args:
-        results: The result of each run, by its folder.
-
     Attributes:
         runs: The runs in the order of their folds.
         cases: The scores of all tested cases. There are none for the jobs of a cluster.
@@ -69,11 +63,16 @@ class Partition:
         NoPartitionError: A fold is missing or unfinished, or the runs have divided other patients, or in another way.
     """
 
-    def __init__(self, results: Mapping[Path, Result]) -> None:
-        found = {out: FoldRun.read(out, result) for out, result in results.items()}
-        if others := [out.name for out, run in found.items() if run is None]:
+    def __init__(self, runs: Iterable[Run]) -> None:
+        folds, others = [], []
+        for run in runs:
+            if run.plan and run.plan.data.fold:
+                folds.append(FoldRun(run, run.plan, run.plan.data.fold))
+            else:
+                others.append(run.folder.name)
+        if others:
             raise NoPartitionError(f"there is no data.fold in {listed(others)}; name only the folds")
-        self.runs = sorted(filter(None, found.values()), key=lambda run: run.fold.number)
+        self.runs = sorted(folds, key=lambda run: run.fold.number)
         _check_same_draw(self.runs)
         _check_same_data(self.runs)
         _check_complete(self.runs)
@@ -158,7 +157,7 @@ def _tested_once(runs: Sequence[FoldRun]) -> dict[CaseKey, ScoredCase]:
     folders = {site: data.folder for site, data in runs[0].datasets().items()}
     for run in runs:
         own = {}
-        for key, case in held_out_cases(run.folder.out, run.result).items():
+        for key, case in held_out_cases(run.opened).items():
             if case.split == "test":
                 # The data may have been moved between the folds. A site alone also tests other sites' patients.
                 folder = folders.setdefault(case.site, key.data)

@@ -8,17 +8,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import fmean
 
-from fedward_cli.records import SPLITS, ComparedScore, Result, Split, read_rounds, shown_metric
+from fedward_cli.records import SPLITS, ComparedScore, Result, Split, shown_metric
 from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.records.scores import OverlapState
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
 from fedward_cli.report.paired.decisions import right_decisions
-from fedward_cli.report.paired.linear_heads import is_linear_head
 from fedward_cli.report.paired.matching import has_changed, with_common_keys
 from fedward_cli.report.paired.measures import Measured, measure_auc, measure_mean
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.wording import overlap_of, plural, split_term
+from fedward_cli.runs import Run
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.means import UNLIMITED
 from fedward_protocol.scores.known_metrics import known_metric, split_name
@@ -31,16 +31,14 @@ def training_name(variant: str, seed: int, fold: int | None = None) -> str:
     return f"{variant}, seed {seed}, fold {fold}" if fold else f"{variant}, seed {seed}"
 
 
-@dataclass(frozen=True, slots=True)
-class Trained:
+@dataclass(frozen=True)
+class Trained(Run):
     """A completed run of a variant, whose `title` may be empty. `cpu_seconds` is None if it was not measured.
 
     `fold` is the number of the run's fold, if its test is to be joined with those of the other folds.
     """
 
     variant: str
-    folder: Path
-    result: Result
     title: str = ""
     cpu_seconds: float | None = None
     fold: int | None = None
@@ -51,11 +49,11 @@ class Trained:
     def steps_by_round(self) -> dict[int, int]:
         """Return the optimiser steps of each round, added up over the sites unless they take them together."""
         # A round that a later attempt has repeated counts once.
-        latest = {(each.round, each.site): each.steps for each in read_rounds(self.folder) if each.has_update}
+        latest = {(each.round, each.site): each.steps for each in self.rounds if each.has_update}
         steps: dict[int, int] = defaultdict(int)
         for (number, _), count in sorted(latest.items()):
             steps[number] += count
-        return dict.fromkeys(steps, 1) if is_linear_head(self.folder) else dict(steps)
+        return dict.fromkeys(steps, 1) if self.is_linear_head else dict(steps)
 
 
 class PairedScores:
@@ -131,10 +129,10 @@ class PairedScores:
         for folder, group in self._folds.items():
             first = group[0]
             if first.fold is None:
-                yield folder, held_out_cases(folder, first.result)
+                yield folder, held_out_cases(first)
                 continue
             try:
-                partition = Partition({run.folder: run.result for run in group})
+                partition = Partition(group)
             except NoPartitionError as error:
                 name = training_name(first.variant, first.result.seed)
                 self.warnings.append(f"The folds of ({name}) are left out: {error}.")

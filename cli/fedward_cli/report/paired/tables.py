@@ -196,7 +196,7 @@ def notes_on(paired: PairedScores) -> Iterator[str]:
     """Yield what a reader must know of these particular runs."""
     if private := dict.fromkeys(run.variant for run in paired.runs if _is_private(run.result)):
         yield _NOT_PRIVATE.format(listed(private))
-    yield from notes_on_equal_fits({run.variant: run.folder for run in paired.runs})
+    yield from notes_on_equal_fits({run.variant: run for run in paired.runs})
 
 
 def baseline_tables(scores: Sequence[ComparedScore], result: Result) -> list[SplitTables]:

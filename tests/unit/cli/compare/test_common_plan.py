@@ -59,7 +59,7 @@ class Study:
 
     def notes(self):
         begun = [each for each in self.trainings.values() if each.folder.exists()]
-        trained = [Trained(each.variant.name, each.folder, runs.result(seed=each.seed)) for each in begun]
+        trained = [Trained(each.folder, runs.result(seed=each.seed), each.variant.name) for each in begun]
         return list(further_changes([each.variant for each in begun], trained))
 
 

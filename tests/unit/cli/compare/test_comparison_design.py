@@ -23,6 +23,7 @@ from fedward_cli.local.request import Request
 from fedward_cli.records import CONFIGURATION, write_record
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.scores import Trained
+from fedward_cli.runs import Run
 from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.datasets.pools import case_key, read_pool
@@ -138,10 +139,10 @@ def test_only_the_plain_federation_and_the_pool_are_one_fit_with_one_step_in_a_r
         folder.attempt.write_text(json.dumps({"data": own.data_folders()}, default=str))
         folders[training.variant.name] = runs.write(folder.out, runs.result(), runs.records(rounds=2))
 
-    (note,) = notes_on_equal_fits(folders)
+    (note,) = notes_on_equal_fits({name: Run(folder, runs.result()) for name, folder in folders.items()})
 
     assert "federated and pooled" in note
-    assert Trained("federated", folders["federated"], runs.result()).steps_by_round() == {1: 1, 2: 1}
+    assert Trained(folders["federated"], runs.result(), "federated").steps_by_round() == {1: 1, 2: 1}
 
 
 @pytest.mark.parametrize(("count", "rank"), [(2, 2), (4, 3), (13, 9)])

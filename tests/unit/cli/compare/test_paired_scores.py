@@ -44,7 +44,7 @@ def trained(parent, variant, scores, plan=None, seed=0, metric="dice", **fields)
     Evaluations(folder.trainer("north"), plan).summarise(
         model, evaluated, is_test=plan.only_tests or bool(plan.data.test_share)
     )
-    return Trained(variant, folder.out, result)
+    return Trained(folder.out, result, variant)
 
 
 def evaluated_at_north(parent, variant, dice, **facts):

@@ -22,6 +22,7 @@ from fedward_cli.local.plan import caveats, notes
 from fedward_cli.local.preparation import estimated_preparation
 from fedward_cli.records import CONFIGURATION, WARNINGS, Configuration, Warnings, read_configuration, write_record
 from fedward_cli.report.findings import findings_of
+from fedward_cli.runs import Run
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import Resources
@@ -128,7 +129,7 @@ def test_without_pretrained_weights_a_run_stops_until_it_names_a_network(tmp_pat
 
 def test_a_stored_run_that_lacked_its_pretrained_weights_still_says_so(tmp_path):
     (tmp_path / "configuration.json").write_text('{"given": {}, "spec": {}, "choices": [], "lacksWeights": true}')
-    assert "TrainedWithoutWeights" in {each.code for each in findings_of(runs.result(), tmp_path)}
+    assert "TrainedWithoutWeights" in {each.code for each in findings_of(Run(tmp_path, runs.result()))}
 
 
 @pytest.mark.torch
@@ -195,7 +196,7 @@ def test_copied_channels_are_one_finding_although_the_sites_have_copied_differen
     found = [each for each in survey_sites(job, print).findings if each.warning.code == "ChannelCopied"]
     write_record(tmp_path / WARNINGS, Warnings(warnings=[each.warning for each in found]))
 
-    (finding,) = [each for each in findings_of(runs.result(), tmp_path) if each.code == "ChannelCopied"]
+    (finding,) = [each for each in findings_of(Run(tmp_path, runs.result())) if each.code == "ChannelCopied"]
     (line,) = describe_causes(found)
 
     assert finding.sites == ("north", "south")

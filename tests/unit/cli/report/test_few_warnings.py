@@ -135,7 +135,7 @@ def trained(folder, *names):
     sites += runs.site_results(names[1:], 6, metrics=POOR, label_check=MIRRORED, is_external="other-sites" in names)
     result = runs.result(sites=sites, segmentation={"regions": ["liver"]})
     write_record(runs.write(folder, result) / WARNINGS, Warnings(warnings=empty_masks(*names)))
-    return Trained(folder.name, folder, result)
+    return Trained(folder, result, folder.name)
 
 
 @pytest.mark.parametrize("checked_by", ["a federated run", "the comparison", "nothing"])
@@ -176,7 +176,7 @@ def test_report_and_card_state_what_the_updates_of_a_linear_head_reveal(tmp_path
 def test_a_variant_that_learnt_nothing_is_not_hidden_behind_a_milder_warning(tmp_path):
     sites = runs.site_results(runs.SITES, 6, metrics=dict.fromkeys(("dice", "dice_liver"), Mean(sum=0.6, count=6)))
     result = runs.result(sites=sites, segmentation={"regions": ["liver"]})
-    failed = Trained("fedprox", runs.write(tmp_path / "fedprox", result), result)
+    failed = Trained(runs.write(tmp_path / "fedprox", result), result, "fedprox")
 
     lines = list(warnings_of_runs([trained(tmp_path / "federated", "north"), failed]))
 
@@ -186,7 +186,7 @@ def test_a_variant_that_learnt_nothing_is_not_hidden_behind_a_milder_warning(tmp
 def test_a_comparison_does_not_blame_the_program_for_a_missing_test(tmp_path):
     missing = Problem(reason="NotEvaluated", detail="the test leaves out east: no result arrived before the job ended")
     result = runs.result(problems=(missing,))
-    (warning,) = PairedScores([Trained("federated", runs.write(tmp_path, result), result)], "federated").warnings
+    (warning,) = PairedScores([Trained(runs.write(tmp_path, result), result, "federated")], "federated").warnings
     assert warning.endswith("to run the missing test.")
 
 
@@ -198,6 +198,6 @@ def test_a_site_that_another_fold_tests_is_not_called_left_out(tmp_path, in_seco
         scores = [Score(split="test", site=site, metric="dice", value=0.8) for site in ("", *tested)]
         problems = [] if "south" in tested else [left_out]
         result = runs.result(sites=runs.site_results(("north", "south"), 6), scores=scores, problems=problems)
-        folds.append(Trained("federated", runs.write(tmp_path / str(number), result), result, fold=number))
+        folds.append(Trained(runs.write(tmp_path / str(number), result), result, "federated", fold=number))
 
     assert any("leaves out south" in line for line in warnings_of_runs(folds)) == warns

@@ -7,13 +7,14 @@ from fedward_cli.records import Mean, ModelRecord, Score
 from fedward_cli.records.result import Network
 from fedward_cli.records.rounds import RoundRecord
 from fedward_cli.report.findings import findings_of
+from fedward_cli.runs import Run
 from fedward_protocol.model_sites import ModelSites
 
 SITES = ("north", "south", "west")
 
 
 def found(folder, code, result, records=()):
-    return [each for each in findings_of(result, runs.write(folder, result, records)) if each.code == code]
+    return [each for each in findings_of(Run(runs.write(folder, result, records), result)) if each.code == code]
 
 
 def records_of(later, last_round_of_south):

@@ -28,6 +28,7 @@ from fedward_cli.records import (
 )
 from fedward_cli.records.rounds import UpdateMeasure
 from fedward_cli.report.comparison import RunComparison
+from fedward_cli.runs import Run
 from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.summary import problems
 from fedward_protocol.plan import Evaluation
@@ -264,7 +265,7 @@ def test_only_known_harmless_notes_are_left_to_the_report(tmp_path, code, needs_
     warning = DataWarning(code=code, sites=("north",), message="some cases", needs_action=needs_action)
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
     assert code in shown(tmp_path, runs.result())
-    assert (code in " ".join(problems(runs.result(), tmp_path))) == is_printed
+    assert (code in " ".join(problems(Run(tmp_path, runs.result())))) == is_printed
 
 
 @pytest.mark.parametrize(
@@ -276,7 +277,7 @@ def test_an_earlier_warning_is_repeated_only_if_it_undermines_the_scores(tmp_pat
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
     printed = list(in_full([DataFinding(warning.model_copy(update={"sites": (earlier_site,)}))]))
 
-    (line,) = problems(runs.result(), tmp_path, printed)
+    (line,) = problems(Run(tmp_path, runs.result()), printed)
 
     assert code in line
     assert ("odd cases" in line) == is_repeated

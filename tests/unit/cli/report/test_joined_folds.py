@@ -88,7 +88,7 @@ def test_no_label_that_some_fold_tests_is_proposed_for_correction(tmp_path, data
     findings = Findings(plan_digest=folder.read_plan().digest().hex(), round=1, evidence=Evidence(), cases=cases)
     write_file(findings_path(folder.trainer("north")), findings.model_dump_json())
 
-    assert contradicted_cases(folder, "north") == expected
+    assert contradicted_cases(folder, folder.read_plan(), "north") == expected
 
 
 def test_the_tables_count_the_cases_of_all_folds_and_list_each_folds_score(tmp_path):

@@ -7,6 +7,7 @@ from tests.unit.cli.report.graded_runs import GRADE, plan_of
 from fedward_cli.folders.run import Folder
 from fedward_cli.records.rounds import UpdateMeasure
 from fedward_cli.report.findings import findings_of
+from fedward_cli.runs import Run
 
 CLIPPING = {"algorithm": "NormClippedMean", "maxNorm": 1}
 ADAM = {"algorithm": "FedAdam"}  # moves 250,000 weights by up to 0.02 each, which is a length of 10
@@ -30,7 +31,7 @@ def test_short_steps_are_named_if_they_add_up_to_few_updates(tmp_path, rule, nor
     plan.parent.mkdir()
     plan.write_bytes(plan_of(runs.SITES, [GRADE], aggregation=rule).canonical())
 
-    found = [each for each in findings_of(result, tmp_path) if each.code == "StepsShortened"]
+    found = [each for each in findings_of(Run(tmp_path, result)) if each.code == "StepsShortened"]
 
     assert len(found) == bool(field)
     if field:
