@@ -3,7 +3,8 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Checked, T
 from fedward_imaging.datasets.classified_cases import Example, examples_of_job
 from fedward_imaging.datasets.job_cases import JobCases, cases_of_job
 from fedward_imaging.datasets.names import wanted_channels
@@ -48,7 +49,7 @@ def load_examples(
         RefusedError: the dataset cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
     """
 
-    def check_wanted(wanted: Folder) -> list[Checked[T]]:
+    def check_wanted(wanted: CaseTable) -> list[Checked[T]]:
         return check(wanted, wanted_channels(data), prepare, threads)
 
     return load_checked_examples(root, data, targets, seed, check_wanted, is_external=is_external)
@@ -59,7 +60,7 @@ def load_checked_examples(
     data: Data,
     targets: Wanted,
     seed: int,
-    check_wanted: Callable[[Folder], list[Checked[T]]],
+    check_wanted: Callable[[CaseTable], list[Checked[T]]],
     *,
     is_external: bool,
     is_private: bool = False,

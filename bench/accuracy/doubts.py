@@ -26,6 +26,7 @@ from bench.accuracy.hospitals import FEDERATED, read_plan, test_images
 from bench.accuracy.scorer import read
 from bench.commands import FEDWARD
 from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.io.reading import read_file
 from fedward_imaging.samples import evenly
@@ -85,7 +86,7 @@ def of_run(run: Path, data: Path, source: Path) -> Iterator[Row]:
     results = []
     for name, test in tests.items():
         has_trained = name in plan.training_sites or len(tests) == 1  # one collection is dealt to all sites
-        for case in find_cases(test).cases:
+        for case in find_cases(Snapshot.take(test)).cases:
             masks = read(case.label.path), read(found / f"{name}-{case.label.path.name}")
             results.append(result_of(table[f"{name}-{case.name}"], *masks, has_trained=has_trained))
     yield from of_results([each for each in results if each])
@@ -134,7 +135,10 @@ def write_other_kinds(kinds: Sequence[Path], plan: Plan, folder: Path) -> Iterat
     takes_pictures = len(plan.training.patch) == 2
     for kind in kinds:
         paths = [
-            path for site in sorted(kind.glob("*/")) for case in find_cases(site).cases for path in case.image_files
+            path
+            for site in sorted(kind.glob("*/"))
+            for case in find_cases(Snapshot.take(site)).cases
+            for path in case.image_files
         ]
         for number, path in enumerate(evenly(paths, SCANS_OF_EACH_KIND)):
             scan = read_file(path)

@@ -34,6 +34,7 @@ from bench.reading import cases_by_split
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE
 from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.pretrained import MOBILENET_V3
 
 NNUNET = "nnunet"
@@ -229,7 +230,7 @@ def _train_nnunet(size: Size, sites: Sites, test: Path, folder: Path) -> None:
         "device": size.device,
         "training": [],
         "validation": [],
-        "test": [files_of(case) for case in find_cases(test).cases],
+        "test": [files_of(case) for case in find_cases(Snapshot.take(test)).cases],
     }
     for site in sites.values():
         for part, cases in cases_by_split(site, DATA, seed=0).items():

@@ -15,6 +15,7 @@ from scipy import ndimage
 from bench.accuracy.scorer import read
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.snapshot import Snapshot
 
 REPLACED = "replaced"
 _REPLACED_SHARE = 0.05
@@ -42,7 +43,7 @@ FAULTS: Mapping[str, Callable[[np.ndarray], np.ndarray]] = {
 
 def spoil_masks(site: Path, fault: str) -> list[str]:
     """Change a site's masks, and return the cases that got those of another case."""
-    cases = find_cases(site).cases
+    cases = find_cases(Snapshot.take(site)).cases
     if fault != REPLACED:
         for path in (path for case in cases for path in mask_files(case).values()):
             write_mask(path, FAULTS[fault](read(path)))

@@ -135,11 +135,9 @@ def _traits_of_masks(current: Job) -> tuple[str, ...]:
         return ()
     # A program also runs without the libraries that read scans.
     with suppress(ModuleNotFoundError, RefusedError):
-        from fedward_imaging.datasets.files import walk
-        from fedward_imaging.io.formats import ending_of
+        from fedward_imaging.datasets.snapshot import Snapshot
 
-        files, _ = walk(current.folders[0])
-        if not any(ending_of(file.name) for file in files):
+        if not Snapshot.take(current.folders[0]).images:
             return ()  # and saves half a second of imports
         from fedward_imaging.programs.findings import has_no_findings
 

@@ -32,14 +32,14 @@ class DataFiles:
     """
 
     def __init__(self, root: Path, without: Path | None = None) -> None:
-        from fedward_imaging.datasets.files import walk
+        from fedward_imaging.datasets.snapshot import Snapshot
 
         self._root = root
         self.sites: dict[str, DataFiles] = {}
         with suppress(RefusedError):
             self.sites = {name: DataFiles(folder, without) for name, folder in pooled_folders(root).items()}
         try:
-            found = walk(root)[0]
+            found = Snapshot.take(root).files
         except RefusedError:  # an empty folder
             found = []
         self._files = [path for path in found if not (without and path.is_relative_to(without))]
@@ -123,13 +123,13 @@ class DataFiles:
 
 def _files_elsewhere(root: Path, files: list[Path]) -> list[Path]:
     """Return the files outside a dataset's folder that its dataset.json or a detached header names."""
-    from fedward_imaging.datasets.description import find_description
     from fedward_imaging.datasets.discovery.listed import files_elsewhere
+    from fedward_imaging.datasets.snapshot import Snapshot
     from fedward_imaging.io.formats import DETACHED, ending_of
 
     found = []
     with suppress(RefusedError, OSError):  # only a researcher's program can read such a folder
-        found = files_elsewhere(find_description(root, files), files)
+        found = files_elsewhere(Snapshot(root, files))
     for header in [path for path in (*files, *found) if ending_of(path.name) in DETACHED]:
         from fedward_imaging.io.reading import companions
 

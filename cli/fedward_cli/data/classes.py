@@ -6,8 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import with_common_patients
 from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_imaging.survey.classes import class_notices, count_classes
@@ -21,7 +23,7 @@ from fedward_protocol.spreadsheets import copied_csv
 class Classes:
     """The class labels of the dataset to split, which may also have segmentation masks."""
 
-    folder: Folder
+    folder: CaseTable
 
     @property
     def tables(self) -> set[Path | None]:
@@ -75,7 +77,7 @@ class Classes:
         """
         if not any(case.classes for case in cases):
             return True
-        copy = find_classified(target, dict.fromkeys(self.folder.targets, ()))
+        copy = find_classified(Snapshot.take(target), dict.fromkeys(self.folder.targets, ()))
         return _compared(copy.cases) == _compared(cases)
 
     def notices(

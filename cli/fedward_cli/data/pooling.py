@@ -22,6 +22,7 @@ from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
 from fedward_imaging.datasets.pooled import PooledDataset
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.progress import phase
 from fedward_protocol.datasets.enrolment import EarlierCases
 from fedward_protocol.datasets.pools import POOL_FILE, Pool, case_key, is_pool, pooled_name
@@ -132,7 +133,7 @@ def write_pool(
         raise InputError(f"there are 2D images at {listed(flat)}, and volumes at the other sites; pool each kind apart")
     pool = _declaration(sites, chosen, splits)
     with _as_input_error(f"{listed(chosen)} cannot be pooled"), phase("pooling the sites"):
-        PooledDataset(out, pool, selection).check_channels()
+        PooledDataset(Snapshot(out), pool, selection).check_channels()
     _write(out / POOL_FILE, pool.model_dump_json(indent=2) + "\n")
     members = (each for found in chosen.values() for each in found.used if each.split in splits)
     return {pooled_name(each.site, each.case): each for each in members}

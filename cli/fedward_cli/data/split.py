@@ -20,7 +20,8 @@ from fedward_cli.data.unlabelled_scans import deal_unlabelled_scans, find_unlabe
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
 from fedward_imaging.datasets.patient_patterns import find_patient
@@ -139,17 +140,17 @@ def split_dataset(
     try:
         dataset = _open_with_test_cases(source, Selection.for_check(data, targets=wanted_targets(targets)))
         folder = dataset.folder
-        classes, notices = _classes(source, folder, layout)
+        classes, notices = _classes(folder)
         if patient_pattern and not any(find_patient(patient_pattern, normal_name(case.name)) for case in folder.cases):
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
         # Without --target, every column of a table that could hold classes is a target, also that of the centre.
         own_targets = tuple(name for name in folder.targets if targets or skew or not _is_same(name, by))
-        column = _column(source, folder, data, by, own_targets) if by or skew else None
+        column = _column(folder, data, by, own_targets) if by or skew else None
         # Only the voxels show damaged cases, and copies that would put one patient at two sites.
         read: Reader[None] = recorded_reader(folder.channels, threads, progress=partial(progress, "reading"))
         checked = dataset.check(read)
         cases = _used_cases(source, checked)
-        original = read_source(source, folder, layout, classes)
+        original = read_source(source, folder, classes)
         unlabelled = find_unlabelled_scans(source, checked)
         copied_tables = {*folder.case_tables, *(classes.tables if classes else ())}
         tables, faults = find_scan_rows(source, [*folder.cases, *unlabelled], data, copied_tables)
@@ -162,7 +163,7 @@ def split_dataset(
     drawn_test = 0.0 if any(case.split == Split.TEST for case in cases) else test
     dealt = deal_unlabelled_scans(unlabelled, groups, test=drawn_test, seed=seed, by=None if skew else column)
     total = len(cases) + sum(map(len, dealt.values()))
-    are_targets_certain = bool(targets or folder.declared_targets) or len(own_targets) == 1
+    are_targets_certain = bool(targets or folder.description.targets) or len(own_targets) == 1
     shown = {name: _target_column(folder, name) for name in own_targets if are_targets_certain}
     shown |= {column.name: column} if column else {}
     # A map that only repeats the names of cases would hide the warning about visits of one patient.
@@ -203,7 +204,7 @@ def split_dataset(
         "scans without a mask or a class are copied, but no job with labels uses them",
         'Label them. If a scan without a mask shows nothing, set "missingMasks": "empty" in dataset.json.',
     )
-    left_out = problems_of([each for each in checked.read if each.case.name not in copied], folder.unopened)
+    left_out = problems_of([each for each in checked.read if each.case.name not in copied], folder.snapshot.unopened)
     tested = sum(case.split == Split.TEST for case in cases)
     return SplitResult(parts, left_out, notices, own_targets or folder.targets, tested, are_targets_certain)
 
@@ -221,7 +222,7 @@ def _is_same(name: str, other: str | None) -> bool:
     return other is not None and class_name(name) == class_name(other)
 
 
-def _column(source: Path, folder: Folder, data: Data, by: str | None, targets: Sequence[str]) -> Column:
+def _column(folder: CaseTable, data: Data, by: str | None, targets: Sequence[str]) -> Column:
     """Return the column in which the sites are to differ: `by`, or else the only target."""
     if by is None:
         if len(targets) != 1:
@@ -230,14 +231,14 @@ def _column(source: Path, folder: Folder, data: Data, by: str | None, targets: S
         by = targets[0]
     if target := next((name for name in folder.targets if _is_same(name, by)), None):
         return _target_column(folder, target)
-    values = column_values(source, folder, data, by)
+    values = column_values(folder, data, by)
     if not values:
         raise InputError(f'--by {by}: no table of the dataset has values in such a column; add "{by}" to labels.csv')
     spellings = {class_name(value): value for value in sorted(values.values(), reverse=True)}
     return Column(by, {case: spellings[class_name(value)] for case, value in values.items()})
 
 
-def _target_column(folder: Folder, target: str) -> Column:
+def _target_column(folder: CaseTable, target: str) -> Column:
     return Column(target, {case.name: case.classes[target] for case in folder.cases if target in case.classes})
 
 
@@ -247,7 +248,7 @@ def _counts(column: Column, cases: Sequence[Case]) -> dict[str, int]:
     return {value: counts[value] for value in sorted(set(column.values.values()), key=class_name)}
 
 
-def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[SiteFinding]]:
+def _classes(folder: CaseTable) -> tuple[Classes | None, list[SiteFinding]]:
     """Return the classes to copy with the split dataset (None if there are none), and any warnings.
 
     A dataset that is split for segmentation may also have a table of classes. If that table gives no classes, it is
@@ -256,7 +257,7 @@ def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None,
     if folder.targets:
         return Classes(folder), []
     try:
-        classified = classes_beside(source, layout)
+        classified = classes_beside(folder.snapshot)
         return Classes(classified) if classified else None, []
     except RefusedError as refused:
         shown = at_site(refused)

@@ -14,14 +14,14 @@ from typing import Any
 
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.cases import LISTED_FORMATS, MASKS_FORMAT, PAIRS_FORMAT, Case, Folder
-from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, find_description
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import LISTED_FORMATS, MASKS_FORMAT, PAIRS_FORMAT, Case
+from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT
 from fedward_imaging.datasets.discovery import automatic_labels
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_tables import rows_of
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.incomplete import lacking_channels
-from fedward_imaging.datasets.legend.declared import declaration_of
+from fedward_imaging.datasets.legend.resolve import declaration_of
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
@@ -57,7 +57,7 @@ class Source:
         classes: The class labels, if the dataset has any.
     """
 
-    folder: Folder
+    folder: CaseTable
     base: Path
     document: dict[str, Any]
     meaning: dict[str, Any]
@@ -68,10 +68,10 @@ class Source:
         return Path(os.path.relpath(path, self.base))
 
 
-def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None = None) -> Source:
+def read_source(root: Path, folder: CaseTable, classes: Classes | None = None) -> Source:
     """Collect what the subsets of a dataset have in common."""
-    files, _ = walk(root)
-    description = find_description(root, [path for path in files if layout not in RELEASES or path.parent == root])
+    files = folder.snapshot.files
+    description = folder.description
     used = {path for case in folder.cases for path in _files(case)}
     base = os.path.commonpath([os.path.normpath(path.absolute()) for path in (description.folder, *used)])
     beside = [path for path in files if path.parent in (root, description.folder) and path not in used]
@@ -85,7 +85,7 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
     if folder.format in RELEASES:
         for key in ("channel_names", "modality", "labels"):
             meaning.pop(key, None)
-        if layout != "auto" or description.labels or folder.labels != RELEASES[folder.format]:
+        if folder.snapshot.layout != "auto" or description.labels or folder.labels != RELEASES[folder.format]:
             meaning["labels"] = declaration_of(folder)
     elif folder.format in (MASKS_FORMAT, PAIRS_FORMAT):
         meaning["labels"] = meaning["labels"] if description.background else declaration_of(folder)

@@ -8,7 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.data.distribution import Column
-from fedward_imaging.datasets.cases import Case, Unused
+from fedward_imaging.datasets.case_table import Unused
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.opening import CheckedDataset, Exclusion, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.plan.data import UNLABELLED
@@ -20,7 +21,7 @@ def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[C
     """Return the scans that a job would use if they had labels, with their patient and any declared split."""
     folder = checked.dataset.folder
     # At a site, which would not get the mask that is lost or misnamed, such a scan could count as healthy.
-    may_have_lost_masks = folder.missing_is_empty or bool(folder.stray_masks)
+    may_have_lost_masks = folder.description.missing_is_empty or bool(folder.stray_masks)
     scans = []
     for declared, placed in zip(checked.dataset.declared(), checked.cases, strict=False):
         problem = placed.checked.problem

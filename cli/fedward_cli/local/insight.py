@@ -78,10 +78,9 @@ def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> I
 
 
 def _fold(root: Path) -> int | None:
-    from fedward_imaging.datasets.description import find_description
-    from fedward_imaging.datasets.files import walk
+    from fedward_imaging.datasets.snapshot import Snapshot
 
     try:
-        return find_description(root, walk(root)[0]).fold
+        return Snapshot.take(root).description.fold
     except (OSError, RefusedError):  # the site's trainer has reported that
         return None

@@ -22,7 +22,8 @@ from fedward_cli.prediction.output import COLUMNS, SCRATCH_PREFIX, LabelMaps, vo
 from fedward_cli.prediction.page import OutlinesPage
 from fedward_cli.prediction.results import Prediction
 from fedward_cli.prediction.writer import Writer, settings_of
-from fedward_imaging.datasets.cases import Case, Unused
+from fedward_imaging.datasets.case_table import Unused
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs
 from fedward_imaging.datasets.discovery.unlabelled import find_scans, with_distinct_names, with_incomplete_scans
 from fedward_imaging.datasets.names import wanted_channels

@@ -16,7 +16,8 @@ from fedward_autoconfig.footprint import classification_footprint, halves_featur
 from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets.cases import Checked, Folder, T
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Checked, T
 from fedward_imaging.datasets.classified_cases import Example, examples_of_job
 from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.datasets.names import wanted_channels
@@ -49,7 +50,7 @@ def load_features(
     def keep(scan: Scan) -> Features:
         return backbone.submit(compute, pictures_of_scan(scan, plan)).result()
 
-    def check(folder: Folder) -> list[Checked[Features]]:
+    def check(folder: CaseTable) -> list[Checked[Features]]:
         needs = preparing_bytes(folder, plan, classification_footprint)
         is_halved = halves_features(len(folder.cases), head_inputs(plan), is_private=is_private)
 
@@ -71,7 +72,7 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> JobCases[Exampl
         RefusedError: a dataset cannot be used.
     """
 
-    def prepare(_: Folder, scan: Scan) -> Arrays:
+    def prepare(_: CaseTable, scan: Scan) -> Arrays:
         return {"pictures": pictures_of_scan(scan, plan).numpy()}
 
     def wrap(reader: CaseReader, _: Arrays) -> Pictures:

@@ -10,18 +10,19 @@ from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
-from fedward_imaging.datasets.description import invalid, read_description
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.description import invalid
 from fedward_imaging.datasets.scan_descriptions import ScanDescriptions
 
 
-def with_common_grid(folder: Folder) -> Folder:
+def with_common_grid(folder: CaseTable) -> CaseTable:
     """Record in each case the channel onto whose grid its other files are resampled ("resampleTo" in dataset.json).
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if "resampleTo" names no channel of the dataset.
     """
-    channel = read_description(folder.description).grid_channel if folder.description else ""
+    channel = folder.description.grid_channel
     if not channel:
         return folder
     if channel not in folder.channels:

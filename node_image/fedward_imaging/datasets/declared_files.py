@@ -24,12 +24,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import PAIRS_FORMAT, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import PAIRS_FORMAT
 from fedward_imaging.datasets.description import DESCRIPTION, Description, meant_key, own_keys, read_description
-from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.documents import documents_among
-from fedward_imaging.datasets.files import walk_with_lost
 from fedward_imaging.datasets.refusals import ExplainedError
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.lists import wording
 from fedward_imaging.datasets.splits.lists.contents import READABLE_ENDINGS, find_damage, format_of, title_of
 from fedward_imaging.datasets.tables import columns
@@ -88,10 +88,9 @@ class DeclaredFiles:
     has_exclusions: bool = False
     has_unread_patients: bool = False
 
-    def record_in(self, folder: Folder) -> Folder:
+    def record_in(self, folder: CaseTable) -> CaseTable:
         """Return the dataset with the fault of its split, and with a warning about the files that cannot be opened."""
         root = folder.root
-        assert root is not None
         folder = replace(folder, split_fault=folder.split_fault or self.split_fault)
         if folder.format in (PAIRS_FORMAT, UNLABELLED):
             # In these layouts, any table can give the patients.
@@ -106,25 +105,24 @@ class DeclaredFiles:
         return replace(folder, notices=(*folder.notices, notice))
 
 
-def read_declared_files(root: Path, layout: str = "auto") -> DeclaredFiles:
-    """Open and parse a dataset's declarations. `layout` is the value of `data.format`.
+def read_declared_files(snapshot: Snapshot) -> DeclaredFiles:
+    """Open and parse a dataset's declarations.
 
     Raises:
         RefusedError: a declaration is damaged. The error names the file, and the line if there is one.
     """
-    files, lost, _ = walk_with_lost(root)
-    if not any(ending_of(path.name) for path in files):
+    if not snapshot.images:
         # Only a researcher's program can read this folder, and its files may have any form.
         return DeclaredFiles()
-    files += lost
-    description, foreign = _read_description(root, files, layout)
+    files = [*snapshot.files, *snapshot.lost]
+    description, foreign = _read_description(snapshot, files)
     headings = _read_named_tables(description, files)
     found = DeclaredFiles(describes_patients=_describes_patients(description, headings), foreign=foreign)
     if foreign and _relates_scans_to_patients(foreign[0], files):
         found = replace(found, has_unread_patients=True)
     if not description.tables:
         found = _with_label_tables(found, files, description)
-    return _with_unopened_lists(found, root, files, description)
+    return _with_unopened_lists(found, snapshot.root, files, description)
 
 
 def read_own_description(path: Path, needed: Collection[str] = ()) -> Description | None:
@@ -133,13 +131,13 @@ def read_own_description(path: Path, needed: Collection[str] = ()) -> Descriptio
     Raises:
         RefusedError: the file is damaged, or has a mistake beside one of Fedward's own keys or of the `needed` ones.
     """
-    return _read_unless_foreign(path, {*own_keys(), *needed})
+    return _read_unless_foreign(Snapshot(path.parent), path, {*own_keys(), *needed})
 
 
-def _read_unless_foreign(path: Path, keys: Set[str]) -> Description | None:
+def _read_unless_foreign(snapshot: Snapshot, path: Path, keys: Set[str]) -> Description | None:
     _check_opens(path)
     try:
-        return read_description(path)
+        return snapshot.read(read_description, path)
     except RefusedError:
         if not _is_of_another_program(path, keys):
             raise
@@ -152,14 +150,10 @@ def _check_opens(path: Path, reason: Reason = Reason.DATASET_FORMAT_UNKNOWN, tit
         raise ExplainedError(reason, f"{title or path.name} {cause}", f"{path.name} {cause}", RESTORE)
 
 
-def _read_description(root: Path, files: Sequence[Path], layout: str) -> tuple[Description, tuple[Path, ...]]:
+def _read_description(snapshot: Snapshot, files: Sequence[Path]) -> tuple[Description, tuple[Path, ...]]:
     """Return the dataset's description, and the path of a dataset.json that is another program's."""
-    paths = [path for path in files if path.name == DESCRIPTION]
-    if layout in RELEASES:
-        # Converted datasets below a BraTS release do not describe it.
-        paths = [path for path in paths if path.parent == root]
-    depth = min((len(path.parts) for path in paths), default=0)
-    topmost = [path for path in paths if len(path.parts) == depth]
+    root = snapshot.root
+    topmost = snapshot.topmost_descriptions(files)
     if len(topmost) != 1:
         # A folder of several datasets has no description, unless a broken link hides all but one of them.
         for path in topmost:
@@ -169,7 +163,7 @@ def _read_description(root: Path, files: Sequence[Path], layout: str) -> tuple[D
     if set(_lists_among(root, files)).difference(topmost, named_tables(files)):
         # Any mistake keeps the cases from being found, and so these lists from being followed.
         keys = own_keys()
-    if description := _read_unless_foreign(topmost[0], keys):
+    if description := _read_unless_foreign(snapshot, topmost[0], keys):
         return description, ()
     return Description(root), (topmost[0],)
 

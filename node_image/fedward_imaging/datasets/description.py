@@ -126,6 +126,11 @@ class Description:
     selecting_columns: Annotated[FlagsByColumn, Field(alias="selectingColumns")] = field(default_factory=dict)
 
     @property
+    def path(self) -> Path | None:
+        """The file's path; None if the dataset declares nothing."""
+        return self.folder / DESCRIPTION if self.document else None
+
+    @property
     def has_complete_masks(self) -> bool:
         """Whether "emptySlices" states its default, which settles that masks with gaps are meant that way."""
         return "emptySlices" in self.document and not self.skips_slices
@@ -175,19 +180,6 @@ def check_file_names(root: Path, reason: Reason) -> None:
     if misnamed := misnamed_files(root, DESCRIPTION):
         remedy = f"rename it to {DESCRIPTION}, or remove it from the folder"
         raise RefusedError(reason, f"{misnamed[0]} is not read, because its name is not {DESCRIPTION}", remedy)
-
-
-def find_description(root: Path, files: Sequence[Path]) -> Description:
-    """Read the least deeply nested dataset.json among `files`; return an empty description if there is none.
-
-    Raise RefusedError if several are equally deep, because `root` then holds several datasets.
-    """
-    paths = sorted((path for path in files if path.name == DESCRIPTION), key=lambda path: len(path.parts))
-    if len(paths) > 1 and len(paths[0].parts) == len(paths[1].parts):
-        cause = "the folder holds several datasets with a dataset.json each"
-        remedy = "give the folder of one of them"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
-    return read_description(paths[0]) if paths else Description(root)
 
 
 def read_description(path: Path) -> Description:

@@ -1,4 +1,4 @@
-"""List a folder's files, and choose among those that differ only in their ending."""
+"""Choose among the image files that differ only in their ending, and name them."""
 
 from __future__ import annotations
 
@@ -9,45 +9,8 @@ from pathlib import Path
 
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import ENDINGS, SEGMENTS, ending_of, same_format
-from fedward_protocol.datasets.walking import walk_folders
-from fedward_protocol.reasons import Reason, RefusedError
 
 _OTHER_ENDINGS = (".dcm", ".img", ".npy", ".npz", ".h5", ".zip")
-
-
-def walk(root: Path) -> tuple[list[Path], int]:
-    """List a folder's files at any depth, sorted, without hidden ones and a file system's `lost+found`.
-
-    Returns:
-        The files, and the number of sub-folders that cannot be opened, such as a link to a folder outside
-        the mounted volume.
-
-    Raises:
-        RefusedError: DATASET_EMPTY, or DATASET_UNREADABLE if the folder itself cannot be opened or is too deep.
-    """
-    files, _, unopened = walk_with_lost(root)
-    return files, unopened
-
-
-def walk_with_lost(root: Path) -> tuple[list[Path], list[Path], int]:
-    """Return the result of `walk`, and between its parts the broken links that it does not list as files."""
-    try:
-        if not any(root.iterdir()):
-            raise FileNotFoundError
-    except (FileNotFoundError, NotADirectoryError):
-        cause = "the dataset's folder is missing or empty"
-        remedy = "check the volume's path"
-        raise RefusedError(Reason.DATASET_EMPTY, cause, remedy) from None
-    except OSError as error:
-        detail = f"the dataset's folder cannot be opened ({type(error).__name__})"
-        raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
-    files: list[Path] = []
-    unopened: list[OSError] = []
-    for folder, names in walk_folders(root, unopened.append):
-        files += [folder / name for name in names if not name.startswith(".")]
-    # A broken link to an image is a file of its case that cannot be read; any other may have been a folder.
-    lost = {path for path in files if not ending_of(path.name) and not os.access(path, os.F_OK)}
-    return [path for path in files if path not in lost], sorted(lost), len(unopened) + len(lost)
 
 
 def versions(files: Iterable[Path]) -> list[list[Path]]:

@@ -11,8 +11,9 @@ from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
-from fedward_imaging.datasets.files import distinct_images, walk
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.files import distinct_images
 from fedward_imaging.datasets.names import missing_channels, plain_channel, stem_of
 from fedward_imaging.datasets.words import pieces_of, words_of
 from fedward_imaging.io.formats import is_unread_image
@@ -25,7 +26,7 @@ def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
     return tuple(name for name in channels if name not in case.images and plain_channel(name) not in case.images)
 
 
-def check_offered(folder: Folder, channels: Sequence[str]) -> None:
+def check_offered(folder: CaseTable, channels: Sequence[str]) -> None:
     """Raise an error if the job needs `channels` that no case of the dataset has.
 
     There is no error if the job accepts missing channels and the dataset simply has fewer, rather than channels of
@@ -40,7 +41,7 @@ def check_offered(folder: Folder, channels: Sequence[str]) -> None:
         raise missing_channels(absent, folder.channels, offered)
 
 
-def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
+def with_incomplete_cases(folder: CaseTable, channels: Sequence[str]) -> CaseTable:
     """Return a copy of a segmentation dataset in which labelled cases are allowed to lack some of `channels`.
 
     A case is not allowed to if an unused image in the folder could be its missing channel under a wrong name. A
@@ -54,9 +55,7 @@ def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
     # A misnamed file can have become a case of its own, which then has no labels.
     labelled = [case for case in folder.cases if case.is_labelled]
     used = {path for case in (*labelled, *folder.test_cases) for path in case.files}
-    assert folder.root is not None
-    files, _ = walk(folder.root)
-    unread = [path for path in images_among(files) if path not in used]
+    unread = [path for path in images_among(folder.snapshot.files) if path not in used]
     allowed = iter(allow_missing(labelled, channels, unread))
     return replace(folder, cases=tuple(next(allowed) if case.is_labelled else case for case in folder.cases))
 

@@ -7,9 +7,9 @@ import warnings
 from pathlib import Path
 
 from fedward_imaging.datasets.declared_files import read_declared_files
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem
 from fedward_protocol.reasons import RefusedError
 
@@ -33,15 +33,15 @@ def inspect(root: Path, layout: str = "auto") -> Inspection:
 
 def count_files(root: Path) -> Inspection:
     """Count each file of a folder as a usable case. Refuse a damaged declaration, as the trainer of a program does."""
-    read_declared_files(root)
-    files, unopened = walk(root)
-    return _without_reading(len(files), unopened)
+    snapshot = Snapshot.take(root)
+    read_declared_files(snapshot)
+    return _without_reading(len(snapshot.files), snapshot.unopened)
 
 
 def _count_cases(root: Path, layout: str) -> Inspection:
     dataset = open_dataset(root, Selection.for_check(layout=layout))
     if all(each.exclusion for each in dataset.declared()):
-        return _without_reading(0, dataset.folder.unopened)
+        return _without_reading(0, dataset.folder.snapshot.unopened)
     return dataset.check(case_reader(dataset.channels)).counts()
 
 

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field, replace
 from statistics import mode
 from typing import Any, Generic
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Checked, T
 from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
 from fedward_protocol.datasets.cohort import Cohort
@@ -29,7 +30,7 @@ _log = logging.getLogger(__name__)
 class Listed(Generic[T]):
     """A case that a job uses, with its split. `kept` is its scan as the caller's function has preprocessed it."""
 
-    folder: Folder
+    folder: CaseTable
     case: Case
     patient: str
     split: Split
@@ -179,9 +180,9 @@ def _count_skipped(read: Sequence[Checked[Any]], data: Data) -> int:
     return len(problems)
 
 
-def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[SiteFinding]) -> None:
-    if folder.unopened:
-        _log.warning("%d folders cannot be opened and are left out", folder.unopened)
+def _log_warnings(folder: CaseTable, found: list[Checked[T]], notices: list[SiteFinding]) -> None:
+    if folder.snapshot.unopened:
+        _log.warning("%d folders cannot be opened and are left out", folder.snapshot.unopened)
     for each in found:
         if each.problem is not None:
             _log.warning("case %s cannot be used: %s", each.case.name, each.problem)

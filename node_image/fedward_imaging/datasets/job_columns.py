@@ -6,8 +6,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.description import find_description
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.job_cases import Listed, log_notices
 from fedward_imaging.datasets.tables.subgroups import read_column
 from fedward_imaging.datasets.tables.table_reading import check_allowed
@@ -29,10 +27,9 @@ def column_of_cases(listed: Sequence[Listed[Any]], data: Data, column: str) -> d
         # The cases of a pool have other names at the sites whose tables describe them.
         home = member.folder.home_of(member.case)
         name = member.folder.origins[member.case.name].case.name if member.folder.origins else member.case.name
-        assert home.root is not None
         if home.root not in by_root:
-            check_allowed({column: ()}, {}, find_description(home.root, walk(home.root)[0]))
-            by_root[home.root], notices = read_column(home.root, home, data, column)
+            check_allowed({column: ()}, {}, home.description)
+            by_root[home.root], notices = read_column(home, data, column)
             log_notices(notices)
         if name in by_root[home.root]:
             values[member.case.name] = by_root[home.root][name]

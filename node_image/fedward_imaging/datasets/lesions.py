@@ -7,13 +7,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels, LesionLabels, Volume
-from fedward_imaging.datasets.description import DESCRIPTION, find_description, read_description
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Labels, LesionLabels, Volume
+from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.legend.resolve import with_legend
 from fedward_imaging.datasets.regions import BRATS_REGIONS
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.unopened import is_present
@@ -26,41 +28,38 @@ _NAMED_AFTER_SHADE = re.compile(r"label \d+|colour [0-9a-f]{6}")
 _SEVERAL_MASKS = (Reason.LABEL_CONVENTION, "a scan has several masks", "keep one, or give each a copy of the scan")
 
 
-def with_lesions(classified: Folder, lesion: str, layout: str) -> Folder:
+def with_lesions(classified: CaseTable, lesion: str) -> CaseTable:
     """Return a dataset for classification whose cases have their masks, in which the label `lesion` is looked for.
 
     Raises:
         RefusedError: The dataset has no masks, or they have no such label.
     """
-    assert classified.root is not None
-    segmented = find_masks(classified.root, layout)
+    segmented = find_masks(classified.snapshot)
     cases = with_masks(classified.cases, segmented, lesion)
     read = {path for case in cases for path in case.files}
     return replace(
         classified,
         cases=tuple(cases),
-        names_labels=segmented.names_labels,
-        has_complete_masks=segmented.has_complete_masks,
         unused={path: why for path, why in classified.unused.items() if path not in read},
         notices=classified.notices + tuple(each for each in segmented.notices if each.code in _ABOUT_MASKS),
     )
 
 
-def find_masks(root: Path, layout: str = "auto") -> Folder:
+def find_masks(snapshot: Snapshot) -> CaseTable:
     """Find the scans of a folder with their masks.
 
     Raises:
         RefusedError: The folder has no masks that can be paired with scans.
     """
     try:
-        return find_cases(root, layout)
+        return find_cases(snapshot)
     except RefusedError as refused:
         raise RefusedError(refused.reason, f"data.lesion needs masks: {refused.cause}", refused.remedy) from refused
 
 
 def find_separate_masks(
-    root: Path, files: list[Path], scans: Sequence[Case], series: Mapping[str, str], predicted: Labels
-) -> Folder:
+    root: Path, files: Sequence[Path], scans: Sequence[Case], series: Mapping[str, str], predicted: Labels
+) -> CaseTable:
     """Return the masks among the `files` of a folder without scans as a dataset, each with the images of its scan.
 
     `series` is as in `pair_separate_masks`. `predicted` has the labels of a segmentation that wrote the masks.
@@ -95,17 +94,17 @@ def find_separate_masks(
     return replace(folder, cases=tuple(paired), notices=notices)
 
 
-def masks_without_scans(root: Path, masks: Sequence[Case], files: list[Path], known: Labels) -> Folder:
+def masks_without_scans(root: Path, masks: Sequence[Case], files: Sequence[Path], known: Labels) -> CaseTable:
     """Return masks as a dataset. Unless its labels are `known`, a dataset.json in or above `root` may name them."""
-    folder = Folder(PAIRS_FORMAT, tuple(masks), (), known, root=root)
+    folder = CaseTable(Snapshot(root), PAIRS_FORMAT, tuple(masks), (), known)
     if known:
         return folder
     declared = next(filter(is_present, (root / DESCRIPTION, root.parent / DESCRIPTION)), None)
-    description = read_description(declared) if declared else find_description(root, [])
+    description = read_description(declared) if declared else Description(root)
     return with_legend(replace(folder, labels=description.labels), description, files)
 
 
-def with_masks(cases: Sequence[Case], segmented: Folder, lesion: str) -> list[Case]:
+def with_masks(cases: Sequence[Case], segmented: CaseTable, lesion: str) -> list[Case]:
     """Return the cases with the masks that `segmented` has for their image files. A case may get none.
 
     Raises:

@@ -11,7 +11,8 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fedward_imaging.datasets.cases import Checked, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Checked
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.io.formats import PICTURES, ending_of
@@ -27,7 +28,7 @@ _Cases = Sequence[Checked[Any]]
 _Patients = Mapping[str, str]
 
 
-def refuse_misreadings(folder: Folder, cases: _Cases, patients: _Patients, selection: Selection) -> None:
+def refuse_misreadings(folder: CaseTable, cases: _Cases, patients: _Patients, selection: Selection) -> None:
     """Check the cases that have been read, whose patients `patients` has by the name of the case.
 
     Raises:
@@ -38,14 +39,14 @@ def refuse_misreadings(folder: Folder, cases: _Cases, patients: _Patients, selec
         # The cases' own problems say more, such as that the masks are of another BraTS release.
         return
     _check_unnamed_values(cases, patients)
-    if not folder.names_labels:
+    if not folder.description.labels:
         _check_background(usable, patients)
-    if not folder.has_complete_masks:
+    if not folder.description.has_complete_masks:
         _check_slices(usable, patients)
     _check_intercept(usable, patients, selection)
 
 
-def refuse_unclear_cells(folder: Folder, patients: _Patients, selection: Selection) -> None:
+def refuse_unclear_cells(folder: CaseTable, patients: _Patients, selection: Selection) -> None:
     """Check the columns to predict. `patients` has the patient of each case that may be used, by the case's name.
 
     Without a job, only a dataset's single column stops it. Several may be one for each class, marked with an x.

@@ -12,10 +12,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.description import read_description
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.discovery.masks import has_named_segments
-from fedward_imaging.datasets.legend.declared import declaration_of
+from fedward_imaging.datasets.legend.resolve import declaration_of
 from fedward_imaging.datasets.opened import Dataset
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.refusals import OnlyClassesError, StrayMaskError, UndescribedError, at_site, setting
@@ -103,11 +102,11 @@ def _channels(dataset: Dataset) -> Iterator[Mismatch]:
         yield Mismatch(refused.reason, f"the dataset lacks the model's channel {_names(missing)}", advice)
 
 
-def _renaming_channels(folder: Folder, names: dict[str, str]) -> Iterator[str]:
-    description = read_description(folder.description) if folder.description else None
+def _renaming_channels(folder: CaseTable, names: dict[str, str]) -> Iterator[str]:
+    description = folder.description
     files = [path.relative_to(path.parent.parent) for path in folder.cases[0].image_files]
     are_in_paths = len(files) > 1 and any(mentions(Path(), path, name) for path in files for name in names)
-    if description is None or not description.channels or are_in_paths:
+    if not description.channels or are_in_paths:
         changes = ", ".join(f"{old} to {new}" for old, new in names.items())
         yield f"If only the names differ, change {changes} in the names of the files, and in any dataset.json."
         return
@@ -116,7 +115,7 @@ def _renaming_channels(folder: Folder, names: dict[str, str]) -> Iterator[str]:
     yield "  " + setting(key, {number: names.get(name, name) for number, name in description.channels.items()})
 
 
-def _labels(folder: Folder, data: Data) -> Iterator[Mismatch]:
+def _labels(folder: CaseTable, data: Data) -> Iterator[Mismatch]:
     try:
         check_labels(folder, data)
     except RefusedError as refused:
@@ -141,7 +140,7 @@ def _labels(folder: Folder, data: Data) -> Iterator[Mismatch]:
         yield Mismatch(refused.reason, f"the dataset lacks the model's label {_names(missing)}", advice)
 
 
-def _renaming_labels(folder: Folder, data: Data, spare: Sequence[str], missing: Sequence[str]) -> Iterator[str]:
+def _renaming_labels(folder: CaseTable, data: Data, spare: Sequence[str], missing: Sequence[str]) -> Iterator[str]:
     # The names of mask files, of segments and of a tool's legend cannot be changed in dataset.json.
     has_segments = any(map(has_named_segments, folder.cases))
     are_in_files = has_segments or folder.named_by or any(case.masks or case.legend_files for case in folder.cases)
@@ -161,10 +160,10 @@ def _renaming_labels(folder: Folder, data: Data, spare: Sequence[str], missing: 
         yield "If only the names differ, rename the masks or their segments."
 
 
-def _declared_labels(folder: Folder) -> dict[str, object]:
+def _declared_labels(folder: CaseTable) -> dict[str, object]:
     """Return the values of each label as the masks store them, which a declared background other than 0 changes."""
-    description = read_description(folder.description) if folder.description else None
-    if description is None or not description.background:
+    description = folder.description
+    if not description.background:
         return declaration_of(folder)
     stored: dict[str, object] = {"background": description.background}
     for name, values in description.labels.items():
@@ -172,7 +171,7 @@ def _declared_labels(folder: Folder) -> dict[str, object]:
     return stored
 
 
-def _with_undrawn(folder: Folder, undrawn: Sequence[str]) -> dict[str, object]:
+def _with_undrawn(folder: CaseTable, undrawn: Sequence[str]) -> dict[str, object]:
     """Return the dataset's "labels", with a value or a colour that its masks do not have for each `undrawn` label."""
     labels = _declared_labels(folder)
     maps = [case.label for case in folder.cases if case.label]
@@ -208,11 +207,9 @@ def _classes(dataset: Dataset, target: str, classes: Sequence[str]) -> Iterator[
     yield Mismatch(code, f'the dataset has classes of "{target}" that the model lacks', advice, is_fatal)
 
 
-def _cell_values(folder: Folder, target: str, spare: Sequence[str], choice: str) -> dict[str, object]:
+def _cell_values(folder: CaseTable, target: str, spare: Sequence[str], choice: str) -> dict[str, object]:
     """Return the dataset's "cellValues", with `choice` for each cell that gives one of the `spare` classes."""
-    if folder.description is None:
-        return {target: dict.fromkeys(spare, choice)}
-    description = read_description(folder.description)
+    description = folder.description
     cells: dict[str, str | None] = dict.fromkeys(spare, choice)
     for cell, meaning in meanings(target, description).items():
         cells[cell] = choice if meaning in spare else meaning or None

@@ -13,7 +13,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, T
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, T
 from fedward_imaging.datasets.common_grid import declared_grid_channel
 from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import invalid
@@ -29,6 +30,7 @@ from fedward_imaging.datasets.opened import (
 )
 from fedward_imaging.datasets.pooled import open_pool
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient
 from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
@@ -81,7 +83,8 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
     Raises:
         RefusedError: a declaration is damaged, or cannot be applied to the scans.
     """
-    declared = read_declared_files(root, selection.data.format)
+    snapshot = Snapshot.take(root, selection.data.format)
+    declared = read_declared_files(snapshot)
     if declared.split_fault:
         raise declared.split_fault
     has_opt_outs = any(not line.is_header for line in read_opt_outs(root).lines)
@@ -93,7 +96,7 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
     if not (declares_patients or has_opt_outs or declared.has_exclusions or declared.has_damaged_classes):
         return None
     try:
-        folder = declared.record_in(find_unlabelled(root, declared.foreign))
+        folder = declared.record_in(find_unlabelled(snapshot, declared.foreign))
     except RefusedError:
         if declared.describes_patients:
             raise
@@ -118,8 +121,8 @@ def notices_for_program(dataset: Dataset) -> list[SiteFinding]:
     return with_left_out_notice(notices, left_out)
 
 
-def find_labels(root: Path, layout: str) -> Folder:
-    """Return a dataset's `Folder` without its cases, for callers that need only the names and values of its labels.
+def find_labels(root: Path, layout: str) -> CaseTable:
+    """Return a dataset's `CaseTable` without its cases, for callers that need only the names and values of its labels.
 
     Raises:
         RefusedError: no cases with masks are found, or dataset.json is invalid.
@@ -127,8 +130,9 @@ def find_labels(root: Path, layout: str) -> Folder:
     if is_pool(root):
         selection = replace(Selection.for_check(layout=layout), task=task_of_job(None, has_targets=False))
         return replace(open_dataset(root, selection).folder, cases=(), origins={})
-    read_declared_files(root, layout)
-    return replace(find_cases(root, layout), cases=(), test_cases=())
+    snapshot = Snapshot.take(root, layout)
+    read_declared_files(snapshot)
+    return replace(find_cases(snapshot), cases=(), test_cases=())
 
 
 def find_scan_patients(root: Path, data: Data) -> tuple[dict[Path, str], list[Path]]:
@@ -139,8 +143,9 @@ def find_scan_patients(root: Path, data: Data) -> tuple[dict[Path, str], list[Pa
     Raises:
         RefusedError: the folder has no scans, or a declaration is damaged.
     """
-    read_declared_files(root)
-    folder = find_unlabelled(root)
+    snapshot = Snapshot.take(root)
+    read_declared_files(snapshot)
+    folder = find_unlabelled(snapshot)
     scans = [*folder.cases, *folder.test_cases]
     by_file: dict[Path, str] = {}
     for scan, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):

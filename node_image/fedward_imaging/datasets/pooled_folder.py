@@ -1,6 +1,6 @@
 """Describe the folders of a pool's sites as one, with the channels, labels and targets that they have in common.
 
-Each case is still read with the labels of its own site; see `Folder.home_of`.
+Each case is still read with the labels of its own site; see `CaseTable.home_of`.
 """
 
 from __future__ import annotations
@@ -8,9 +8,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Origin
+from fedward_imaging.datasets.case_table import CaseTable, Origin
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_protocol.datasets.channels import may_be_missing
 from fedward_protocol.datasets.classes import class_name
@@ -24,7 +25,7 @@ POOL_FORMAT = "pool"
 """The format of a pool whose sites have different layouts."""
 
 
-def common_channels(sites: Mapping[str, Folder], *, may_lack: bool) -> tuple[str, ...]:
+def common_channels(sites: Mapping[str, CaseTable], *, may_lack: bool) -> tuple[str, ...]:
     """Return the channels to read if a job names none. With `may_lack`, some sites may have fewer.
 
     Raises:
@@ -48,8 +49,8 @@ def common_channels(sites: Mapping[str, Folder], *, may_lack: bool) -> tuple[str
 
 
 def pooled_folder(
-    root: Path, sites: Mapping[str, Folder], origins: Mapping[str, Origin], channels: tuple[str, ...]
-) -> Folder:
+    snapshot: Snapshot, sites: Mapping[str, CaseTable], origins: Mapping[str, Origin], channels: tuple[str, ...]
+) -> CaseTable:
     """Return one folder with the cases of `origins`, which gives each by its name in the pool.
 
     Raises:
@@ -65,7 +66,9 @@ def pooled_folder(
         replace(origin.case, name=name, patient=origin.patient, split=origin.split)
         for name, origin in sorted(origins.items())
     ]
-    return Folder(
+    return CaseTable(
+        # The largest site decides which targets the pool offers.
+        snapshot=snapshot.assuming({"targets": list(largest.description.targets)}),
         format=_format(folders),
         cases=_with_classes_spelt_alike(cases) if largest.has_classes else tuple(cases),
         channels=channels,
@@ -73,13 +76,11 @@ def pooled_folder(
         undrawn=tuple(name for name in names.values() if all(_has(each.undrawn, name) for each in folders)),
         label_values={names[own]: value for own, value in largest.label_values.items() if own in names},
         overlapping=any(folder.overlapping for folder in folders),
-        root=root,
         notices=_unshared_labels(folders, list(names.values())),
         named_by=_holders(sites, list(names.values())),
         declares_order=largest.declares_order,
         targets=tuple(dict.fromkeys(target for folder in folders for target in folder.targets)),
         has_classes=largest.has_classes,
-        declared_targets=largest.declared_targets,
         findings={target: column for folder in folders for target, column in folder.findings.items()},
         is_table_chosen=all(folder.is_table_chosen for folder in folders),
         sources={"cases": f"the folders of {listed(sites)}"},
@@ -89,12 +90,12 @@ def pooled_folder(
     )
 
 
-def _largest_first(sites: Mapping[str, Folder]) -> list[Folder]:
+def _largest_first(sites: Mapping[str, CaseTable]) -> list[CaseTable]:
     """Sort as automatic configuration does, which takes names and values from the largest site."""
     return [sites[name] for name in sorted(sites, key=lambda name: (-len(sites[name].cases), name))]
 
 
-def _format(folders: Sequence[Folder]) -> str:
+def _format(folders: Sequence[CaseTable]) -> str:
     formats = list(dict.fromkeys(folder.format for folder in folders))
     # One site with BraTS data makes a job learn BraTS's regions.
     brats = [name for name in formats if name.startswith("brats")]
@@ -114,7 +115,7 @@ def _has(names: Sequence[str], label: str) -> bool:
     return label in names or label_name(label) in map(label_name, names)
 
 
-def _common_labels(folders: Sequence[Folder]) -> dict[str, str]:
+def _common_labels(folders: Sequence[CaseTable]) -> dict[str, str]:
     """Return the pool's name for each label of the first folder that all others have too, in any spelling."""
     spellings: list[dict[str, set[str]]] = []
     for folder in folders:
@@ -131,7 +132,7 @@ def _common_labels(folders: Sequence[Folder]) -> dict[str, str]:
     return names
 
 
-def _unshared_labels(folders: Sequence[Folder], common: Sequence[str]) -> tuple[SiteFinding, ...]:
+def _unshared_labels(folders: Sequence[CaseTable], common: Sequence[str]) -> tuple[SiteFinding, ...]:
     declared = (name for folder in folders for name in folder.label_values if name not in folder.named_by)
     unshared = sorted({name for name in declared if not _has(common, name)})
     if not unshared:
@@ -141,8 +142,8 @@ def _unshared_labels(folders: Sequence[Folder], common: Sequence[str]) -> tuple[
     return (SiteFinding.of(Code.LABELS_DIFFER, len(unshared), message, remedy),)
 
 
-def _holders(sites: Mapping[str, Folder], labels: Sequence[str]) -> dict[str, frozenset[str]]:
-    """Return `Folder.named_by` for the labels that no site declares."""
+def _holders(sites: Mapping[str, CaseTable], labels: Sequence[str]) -> dict[str, frozenset[str]]:
+    """Return `CaseTable.named_by` for the labels that no site declares."""
     return {
         label: frozenset(pooled_name(site, case) for site, folder in sites.items() for case in folder.named_by[label])
         for label in labels

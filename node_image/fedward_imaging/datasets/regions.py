@@ -9,7 +9,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Folder, Labels
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.description import invalid
 from fedward_protocol.datasets.label_values import outermost_first, visible_values
 from fedward_protocol.datasets.labels import ALL_REGIONS_UNDRAWN, label_name
@@ -66,7 +67,7 @@ def region_codes(
     return codes, np.stack([np.frombuffer(part, np.uint8) for part in parts])
 
 
-def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
+def undrawn_regions(folder: CaseTable, data: Data) -> tuple[bool, ...]:
     """Return for each of the job's regions whether it needs a label that this site declares not to have drawn."""
     regions = _region_labels(folder.labels, data, may_list=not folder.named_by)
 
@@ -78,7 +79,7 @@ def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
     return tuple(map(is_undrawn, regions))
 
 
-def check_labels(folder: Folder, data: Data) -> None:
+def check_labels(folder: CaseTable, data: Data) -> None:
     """Raise RefusedError (LABEL_CONVENTION) if a dataset lacks the labels that the job's regions need."""
     sites = {origin.site: origin.folder for origin in folder.origins.values()}
     for home in sites.values() or [folder]:

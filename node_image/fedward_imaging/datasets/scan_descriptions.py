@@ -9,8 +9,8 @@ from itertools import zip_longest
 from pathlib import Path
 
 from fedward_imaging.datasets.declared_files import read_own_description
-from fedward_imaging.datasets.description import DESCRIPTION, Description, find_description
-from fedward_imaging.datasets.files import walk_with_lost
+from fedward_imaging.datasets.description import DESCRIPTION, Description
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.datasets.unopened import is_present
 
 CHANNEL_KEYS = ("channel_names", "modality")
@@ -71,13 +71,13 @@ class ScanDescriptions:
             description = read_own_description(path, CHANNEL_KEYS)
             if description and (description.channels or description.grid_channel):
                 paths[tuple(description.channels.items()), description.grid_channel] = path
-        return [find_description(root, list(paths.values()))] if paths else []
+        return [Snapshot(root, list(paths.values())).description] if paths else []
 
 
 def descriptions_in(root: Path) -> list[Path]:
     """Return each dataset.json in or below a folder, the deepest first. A broken link counts too."""
-    files, lost, _ = walk_with_lost(root)
-    paths = [path for path in (*files, *lost) if path.name == DESCRIPTION]
+    snapshot = Snapshot.take(root)
+    paths = [path for path in (*snapshot.files, *snapshot.lost) if path.name == DESCRIPTION]
     return sorted(paths, key=lambda path: len(path.parts), reverse=True)
 
 

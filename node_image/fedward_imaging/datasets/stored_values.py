@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fedward_imaging.datasets.description import Description, find_description
-from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.legend.declared import BACKGROUND, colour_text, read_declared
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import RefusedError
@@ -15,7 +15,7 @@ from fedward_protocol.reasons import RefusedError
 def stored_values(root: Path) -> dict[str, frozenset[str]]:
     """Return the numbers or colours of each declared label and of the background; nothing without a declaration."""
     try:
-        description = find_description(root, walk(root)[0])
+        description = Snapshot.take(root).description
         _, legend = read_declared(description.document.get("labels"))
     except RefusedError:  # the folder may have a layout that only the job's own code reads
         return {}
@@ -31,7 +31,7 @@ def stored_values(root: Path) -> dict[str, frozenset[str]]:
 def stored_channels(root: Path) -> dict[str, int]:
     """Return the number of each declared channel; nothing without a declaration."""
     try:
-        description = find_description(root, walk(root)[0])
+        description = Snapshot.take(root).description
     except RefusedError:  # as in `stored_values`
         return {}
     return {name: number for number, name in description.channels.items()}
@@ -40,7 +40,7 @@ def stored_channels(root: Path) -> dict[str, int]:
 def stored_cells(root: Path) -> dict[tuple[str, str], frozenset[str]]:
     """Return the cells that stand for each class, by column and class; nothing without a declaration."""
     try:
-        description = find_description(root, walk(root)[0])
+        description = Snapshot.take(root).description
     except RefusedError:  # as in `stored_values`
         return {}
     found = {}
@@ -57,7 +57,7 @@ def stored_folders(root: Path) -> dict[tuple[str, str], int]:
     A program can take the order of "classFolders", or sort the names, as torchvision's ImageFolder does.
     """
     try:
-        description = find_description(root, walk(root)[0])
+        description = Snapshot.take(root).description
     except RefusedError:  # as in `stored_values`
         return {}
     found = {}
@@ -70,14 +70,15 @@ def stored_folders(root: Path) -> dict[tuple[str, str], int]:
 
 def _folder_classes(root: Path, description: Description) -> set[str]:
     """Return the classes of a dataset that has a folder for each, and else nothing."""
-    from fedward_imaging.datasets.discovery.classified import FOLDERS_FORMAT, find_classified
+    from fedward_imaging.datasets.cases import FOLDERS_FORMAT
+    from fedward_imaging.datasets.discovery.classified import find_classified
 
     if description.class_folders:
         return set(description.class_folders)
     if description.labels:  # the dataset has masks, or numbers its classes itself
         return set()
     try:
-        folder = find_classified(root)
+        folder = find_classified(Snapshot.take(root))
     except RefusedError:  # as in `stored_values`
         return set()
     if folder.format != FOLDERS_FORMAT:

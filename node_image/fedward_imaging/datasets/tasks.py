@@ -3,34 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from pathlib import Path
 
-from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.discovery.classified import find_classified, find_segmented
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.discovery.any_task import find_segmented
+from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.discovery.label_free import find_unlabelled
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.tasks import BuiltInTask, TaskName, task_of_job
 
-_READERS: Mapping[TaskName, Callable[[Path, Wanted | None, str], Folder]] = {
-    "segmentation": lambda root, _, layout: find_segmented(root, layout),
+_READERS: Mapping[TaskName, Callable[[Snapshot, Wanted | None], CaseTable]] = {
+    "segmentation": lambda snapshot, _: find_segmented(snapshot),
     "classification": find_classified,
 }
 
 
-def find_labelled(root: Path, targets: Wanted | None, layout: str, task: BuiltInTask | None = None) -> Folder:
+def find_labelled(snapshot: Snapshot, targets: Wanted | None, task: BuiltInTask | None = None) -> CaseTable:
     """Find the cases of a task, without reading an image.
 
     Args:
-        root: the dataset's folder.
+        snapshot: the dataset's folder. If its layout is "unlabelled", neither targets nor task count.
         targets: the job's targets, each with its classes as far as they are listed.
-        layout: the value of `data.format`. With "unlabelled", neither targets nor task count.
         task: the task whose labels are read; by default classification with targets, else segmentation.
 
     Raises:
         RefusedError: the folder has no cases for the task, or its dataset.json or one of its tables is invalid.
     """
-    if layout == UNLABELLED:
-        return find_unlabelled(root)
+    if snapshot.layout == UNLABELLED:
+        return find_unlabelled(snapshot)
     task = task or task_of_job(None, has_targets=bool(targets))
-    return _READERS[task.name](root, targets, layout)
+    return _READERS[task.name](snapshot, targets)

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Folder, T
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import T
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL
 from fedward_imaging.datasets.voxels.colours import COLOURS
@@ -17,12 +18,12 @@ from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
 
 
-def with_names_of_model(folder: Folder, channels: Sequence[str], data: Data) -> Folder:
+def with_names_of_model(folder: CaseTable, channels: Sequence[str], data: Data) -> CaseTable:
     """Return the dataset with the job's names for its only channel and label, and a notice for each match."""
     return _with_label(_with_channel(folder, channels), data)
 
 
-def _with_channel(folder: Folder, channels: Sequence[str]) -> Folder:
+def _with_channel(folder: CaseTable, channels: Sequence[str]) -> CaseTable:
     own = {name for case in folder.cases for name in case.images}.difference(COLOURS)
     names = _matched(own, channels, UNNAMED_CHANNEL)
     if not names or channels[0] in COLOURS:
@@ -36,7 +37,7 @@ def _with_channel(folder: Folder, channels: Sequence[str]) -> Folder:
     )
 
 
-def _with_label(folder: Folder, data: Data) -> Folder:
+def _with_label(folder: CaseTable, data: Data) -> CaseTable:
     wanted = sorted({name for labels in (data.regions or {}).values() for name in labels})
     names = _matched(folder.label_values, wanted, FOREGROUND)
     has_named_masks = any(case.masks for case in folder.cases)

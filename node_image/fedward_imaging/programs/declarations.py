@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import re
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import product
@@ -16,7 +17,6 @@ from pathlib import Path
 from fedward.declarations import Declarations, Declared
 from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.opening import (
     CheckedDataset,
@@ -30,6 +30,7 @@ from fedward_imaging.datasets.opening import (
     recorded_reader,
 )
 from fedward_imaging.datasets.selection import Selection, may_be_private
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
@@ -149,9 +150,9 @@ def _file_that_holds_out(root: Path) -> str:
 
     The result is also "" if the folder has no image in a format that Fedward reads.
     """
-    files: list[Path] = []
+    files: Sequence[Path] = []
     with suppress(RefusedError):
-        files, _ = walk(root)
+        files = Snapshot.take(root).files
     if not any(ending_of(path.name) for path in files):
         return ""
     folders = dict.fromkeys(path.parent for path in files if path.name.lower().startswith(tuple(_HELD_OUT)))

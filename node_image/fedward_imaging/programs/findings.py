@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import IGNORE, Case
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.regions import used_labels
 from fedward_imaging.datasets.selection import Selection
@@ -15,7 +16,7 @@ from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
 
-def have_no_findings(cases: Iterable[tuple[Folder, Case]], data: Data) -> bool:
+def have_no_findings(cases: Iterable[tuple[CaseTable, Case]], data: Data) -> bool:
     """Return whether it is certain that no case has a label that the job trains. The first finding ends the reading."""
     return not any(_may_have_finding(folder, case, data) for folder, case in cases)
 
@@ -32,7 +33,7 @@ def has_no_findings(root: Path, data: Data, min_cases: int) -> bool:
     return have_no_findings(((dataset.folder, declared.case) for declared in usable), data)
 
 
-def _may_have_finding(folder: Folder, case: Case, data: Data) -> bool:
+def _may_have_finding(folder: CaseTable, case: Case, data: Data) -> bool:
     if not folder.has_masks:
         return True
     if case.is_blank:

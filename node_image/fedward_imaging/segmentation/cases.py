@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from fedward_autoconfig.footprint import is_tiled, segmentation_footprint, target_spacing
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.job_cases import JobCases, Listed, cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.regions import check_labels, region_codes, region_names, undrawn_regions, used_labels
@@ -96,7 +96,7 @@ def load_cases(
     )
 
 
-def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
+def label_parts(scan: Scan, folder: CaseTable, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
     """Return a scan's labels as a compact map (X, Y, Z) of "parts", and the table (parts, regions) that decodes it.
 
     A part is a set of voxels that belong to the same regions. The table says whether a part is outside a region (0),
@@ -229,7 +229,7 @@ def _by_patient(split: JobCases[_Case]) -> Sequence[Item]:
     return [_Patient(own) for own in items.values()]
 
 
-def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:
+def _prepare(plan: Plan, folder: CaseTable, scan: Scan) -> Arrays:
     truth, parts = label_parts(scan, folder, plan)
     prepared = prepare(scan.image, scan.affine, plan, _for_resampling(truth, scan, plan))
     assert prepared.label is not None

@@ -12,7 +12,8 @@ import torch
 from numpy.typing import NDArray
 
 from fedward.scores import CaseScores
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import case_reader, open_dataset
@@ -76,7 +77,7 @@ def _choose_cases(cases: Sequence[Case], count: int, scores: CaseScores | None) 
     return from_worst_to_best(sorted(scored, key=lambda case: dice[case.name]), count)
 
 
-def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
+def _example(network: torch.nn.Module, folder: CaseTable, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
     scan = read_case(folder, case, wanted_channels(plan.data))
     truth, parts = label_parts(scan, folder.home_of(case), plan)
     found = segment(network, scan.image, scan.affine, plan)

@@ -7,12 +7,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
-from fedward_imaging.datasets.description import find_description
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import with_common_patients
 from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.tables.table_search import has_table
@@ -31,21 +30,23 @@ Members = Sequence[tuple[Case, str]]
 """Cases with their patients."""
 
 
-def shareable_targets(folder: Folder) -> tuple[str, ...]:
+def shareable_targets(folder: CaseTable) -> tuple[str, ...]:
     """Return the targets whose class names may be sent to the hub even before a job asks for them.
 
     These are the targets that dataset.json declares, or else those with a generic name such as "label" or "diagnosis".
     The values are not used to decide this, because identifiers can look like classes: a patient's name is repeated if
     the patient has many images, and a folder for each patient looks like one for each class.
     """
-    if folder.declared_targets:
+    if folder.description.targets:
         return folder.targets
     # Nobody has chosen a table that was only found for its columns to be shared.
     columns = {name: folder.findings.get(name, name) for name in folder.targets if folder.is_table_chosen}
     return tuple(name for name, column in columns.items() if _PLAIN_TARGETS.fullmatch(class_name(column)))
 
 
-def without_rare_findings(folder: Folder, targets: Sequence[str], members: Members, min_cases: int) -> tuple[str, ...]:
+def without_rare_findings(
+    folder: CaseTable, targets: Sequence[str], members: Members, min_cases: int
+) -> tuple[str, ...]:
     """Return `targets` without the findings that too few patients have for their names to leave the site.
 
     A finding is a yes-or-no target that comes from a column with lists in its cells, such as "Effusion|Mass".
@@ -57,7 +58,7 @@ def without_rare_findings(folder: Folder, targets: Sequence[str], members: Membe
     return tuple(target for target in targets if target not in folder.findings or may_be_named(target))
 
 
-def classes_beside(root: Path, layout: str) -> Folder | None:
+def classes_beside(snapshot: Snapshot) -> CaseTable | None:
     """Read a dataset that has masks a second time, as a classification dataset, to find the classes of its cases.
 
     Return None if it has no table of labels and its dataset.json declares no targets.
@@ -65,17 +66,17 @@ def classes_beside(root: Path, layout: str) -> Folder | None:
     Raises:
         RefusedError: its labels.csv is invalid.
     """
-    files, _ = walk(root)
+    files = snapshot.files
     if has_table(files):
-        return find_classified(root, None, layout)
-    if any(map(is_table, files)) or find_description(root, files).targets:
+        return find_classified(snapshot)
+    if any(map(is_table, files)) or snapshot.description.targets:
         with suppress(RefusedError):
-            folder = find_classified(root, None, layout)
-            return folder if folder.table or folder.declared_targets else None
+            folder = find_classified(snapshot)
+            return folder if folder.table or folder.description.targets else None
     return None
 
 
-def classes_beside_masks(folder: Folder, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
+def classes_beside_masks(folder: CaseTable, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
     """Return the targets to count for a dataset that has both masks and classes, and `members` with their classes.
 
     `folder` is the dataset as read for classification, and `members` has its segmentation cases with their patients.

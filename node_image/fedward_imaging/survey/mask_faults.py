@@ -9,7 +9,7 @@ from statistics import mode
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.survey.drawings import Drawing
 from fedward_imaging.survey.edges import better_fit
 from fedward_imaging.survey.statistics import MeasuredCase
@@ -40,7 +40,7 @@ _Drawn = Sequence[tuple[MeasuredCase, Drawing]]
 
 
 def mask_faults(
-    folder: Folder, labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]
+    folder: CaseTable, labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]
 ) -> Iterator[SiteFinding]:
     """Yield warnings about masks that look faulty, such as unfilled outlines or labels on blank parts of a scan.
 
@@ -60,7 +60,7 @@ def mask_faults(
         "over a tenth of a label lies in slices, rows or columns where the scan is blank",
         f"{_LOOK} The scan may be incomplete, or the mask shifted or flipped.",
     )
-    if not folder.has_complete_masks:
+    if not folder.description.has_complete_masks:
         yield from _about(
             where(lambda drawing: drawing.skips_slices),
             Code.SLICES_SKIPPED,

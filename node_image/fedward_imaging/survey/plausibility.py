@@ -9,7 +9,7 @@ from itertools import compress
 import numpy as np
 
 from fedward_imaging.damage.faults import Fault
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.hounsfield import Scale
 from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults
@@ -42,7 +42,7 @@ _Cases = Sequence[MeasuredCase]
 
 
 def implausible(
-    folder: Folder, channels: Sequence[str], targets: Sequence[str], cases: _Cases, min_cases: int
+    folder: CaseTable, channels: Sequence[str], targets: Sequence[str], cases: _Cases, min_cases: int
 ) -> list[SiteFinding]:
     """Return warnings about implausible intensities, masks, spacings and sizes of a dataset's cases.
 
@@ -71,7 +71,7 @@ def _about(cases: _Cases, code: Code, message: str, remedy: str) -> tuple[SiteFi
     return finding_about([case.name for case in cases], code, message, remedy)
 
 
-def _intensities(folder: Folder, name: str, index: int, cases: _Cases, min_cases: int) -> Iterator[SiteFinding]:
+def _intensities(folder: CaseTable, name: str, index: int, cases: _Cases, min_cases: int) -> Iterator[SiteFinding]:
     cases = [case for case in cases if name not in case.lacks]
     scales = {scale: [case for case in cases if case.measurement.channels[index].scale is scale] for scale in Scale}
     message = f"channel {name} has the same value in every voxel"
@@ -127,7 +127,7 @@ def _copied_channels(channels: Sequence[str], cases: _Cases) -> Iterator[SiteFin
         yield notice.changed(alternatives=pairs)
 
 
-def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[SiteFinding]:
+def _labels(folder: CaseTable, targets: Sequence[str], cases: _Cases) -> Iterator[SiteFinding]:
     expected = set(targets) - set(folder.undrawn)
     absent = [
         name
@@ -136,7 +136,7 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[S
     ]
     empty = [case for case in cases if not case.measurement.voxels.any()]
     # In a pool, each case follows the declarations of its own site.
-    may_be_healthy = {case.name for case in folder.cases if folder.home_of(case).missing_is_empty}
+    may_be_healthy = {case.name for case in folder.cases if folder.home_of(case).description.missing_is_empty}
     is_healthy_cohort = len(empty) == len(cases) and all(case.name in may_be_healthy for case in cases)
     if absent and not is_healthy_cohort:
         message = f"no case has these declared labels: {listed(absent)}"

@@ -10,7 +10,7 @@ from itertools import compress
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL
 from fedward_imaging.datasets.regions import share_values
 from fedward_imaging.hounsfield import Scale
@@ -29,7 +29,7 @@ _CONSISTENT = 0.75
 
 @dataclass(frozen=True, slots=True)
 class MeasuredCase:
-    """A usable case, with its labels measured in the order of `Folder.label_values`, and the channels that it lacks."""
+    """A usable case, with its labels measured in the order of `label_values`, and the channels that it lacks."""
 
     name: str
     patient: str
@@ -38,7 +38,7 @@ class MeasuredCase:
 
 
 def summarise(
-    folder: Folder,
+    folder: CaseTable,
     channels: Sequence[str],
     cases: Sequence[MeasuredCase],
     min_cases: int = 0,
@@ -112,7 +112,7 @@ def summarise(
     )
 
 
-def _has_separate_masks(folder: Folder) -> bool:
+def _has_separate_masks(folder: CaseTable) -> bool:
     """Return whether the kind of files lets labels overlap: a mask for each label, or 3D Slicer's segments."""
     has_segments = any(path.name.lower().endswith(".seg.nrrd") for case in folder.cases for path in case.files)
     return folder.overlapping or has_segments or any(case.masks for case in folder.cases)
@@ -134,7 +134,7 @@ def _patients(cases: Iterable[MeasuredCase]) -> int:
     return len({case.patient for case in cases})
 
 
-def counts_as_ct(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
+def counts_as_ct(folder: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
     """Return whether a channel is named as a CT, or has no name and is segmented in Hounsfield units.
 
     Fewer than `min_cases` patients with other scans do not change the result, because it leaves the site.
@@ -149,7 +149,7 @@ def counts_as_ct(folder: Folder, name: str, index: int, cases: Sequence[Measured
 
 
 def _channel(
-    folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int
+    folder: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int
 ) -> tuple[ChannelStatistics, bool]:
     """Return a channel's intensities, and whether they are those within the labels instead of those of whole scans."""
     calibrated = [case for case in cases if case.measurement.channels[index].scale.fits_ct]
@@ -185,7 +185,7 @@ def _channel(
 
 
 def _label(
-    folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int, specks: NDArray[np.bool_]
+    folder: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int, specks: NDArray[np.bool_]
 ) -> LabelStatistics:
     containing = [case for case in cases if case.measurement.voxels[index]]
     lacking = [case for case in cases if not case.measurement.voxels[index]]
@@ -215,7 +215,7 @@ def _has_pieces(case: MeasuredCase, index: int) -> bool:
     return any(shape and not shape.is_one_piece for shape in case.measurement.shapes[index : index + 1])
 
 
-def _may_be_named(folder: Folder, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
+def _may_be_named(folder: CaseTable, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
     """Return whether a label's name may leave the site.
 
     A name that was taken from the files of fewer than `min_cases` patients may not, because it could be a patient's

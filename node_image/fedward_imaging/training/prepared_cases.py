@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any, Generic, cast
 
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Checked, T
 from fedward_imaging.datasets.check_cache.encoding import decode, encode
 from fedward_imaging.datasets.check_cache.versions import digest_of
 from fedward_imaging.datasets.job_cases import preview_splits
@@ -60,7 +61,7 @@ class _Entry(Generic[T]):
         uncached: Its reader and its facts, if the cache had no room for it.
     """
 
-    folder: Folder
+    folder: CaseTable
     case: Case
     split: Split
     footprint: Footprint
@@ -74,7 +75,7 @@ class _Entry(Generic[T]):
         return (*USED_SPLITS, Split.UNUSED).index(self.split)
 
 
-def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, Plan], Footprint]) -> list[int]:
+def preparing_bytes(folder: CaseTable, plan: Plan, footprint: Callable[[ScanSize, Plan], Footprint]) -> list[int]:
     """Return the memory that preprocessing each case takes, from the headers of its files.
 
     Raises:
@@ -86,7 +87,7 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
     return [each.preparing for each in footprints]
 
 
-def _check_memory(folder: Folder, channels: Sequence[str], footprints: Sequence[Footprint]) -> None:
+def _check_memory(folder: CaseTable, channels: Sequence[str], footprints: Sequence[Footprint]) -> None:
     room = memory_within_limit()
     too_large = [(case, each.memory) for case, each in zip(folder.cases, footprints, strict=True) if each.memory > room]
     if not all(_is_unusable(folder, case, channels, room) for case, _ in too_large):
@@ -102,7 +103,7 @@ def _check_memory(folder: Folder, channels: Sequence[str], footprints: Sequence[
         raise RefusedError(Reason.MEMORY_LIMIT_TOO_LOW, detail)
 
 
-def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int) -> bool:
+def _is_unusable(folder: CaseTable, case: Case, channels: Sequence[str], room: int) -> bool:
     """Return whether a case is unusable, for example unlabelled or unreadable, so that it will never be preprocessed.
 
     Its files are read to find out only if that takes at most `room` bytes of memory.
@@ -132,7 +133,7 @@ class PreparedCases(Generic[T]):
         plan: Plan,
         cache_folder: Path | Cache | None,
         footprint: Callable[[ScanSize, Plan], Footprint],
-        prepare: Callable[[Folder, Scan], Arrays],
+        prepare: Callable[[CaseTable, Scan], Arrays],
         wrap: Callable[[CaseReader, Arrays], T],
         folders: int = 1,
     ) -> None:
@@ -154,7 +155,7 @@ class PreparedCases(Generic[T]):
             _log.warning(text, len(splits), slowed, self._cache.remedy())
 
     def load(
-        self, dataset: Dataset, threads: int, check_folder: Callable[[Folder], None] | None = None
+        self, dataset: Dataset, threads: int, check_folder: Callable[[CaseTable], None] | None = None
     ) -> CheckedDataset[T]:
         """Check, preprocess and split a dataset's cases. The cache takes the training cases first.
 
@@ -165,7 +166,7 @@ class PreparedCases(Generic[T]):
         """
         entries: list[_Entry[T]] = []
 
-        def read(folder: Folder) -> list[Checked[T]]:
+        def read(folder: CaseTable) -> list[Checked[T]]:
             if check_folder:
                 check_folder(folder)
             entries.extend(self._enter(folder, preview_splits(dataset.assume_usable())))
@@ -179,7 +180,7 @@ class PreparedCases(Generic[T]):
             self._cache_moved(entries, checked)
         return checked
 
-    def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
+    def check(self, folder: CaseTable, threads: int) -> list[Checked[T]]:
         """Check and preprocess the cases of a folder without regard to their split, and return the result for each.
 
         Raises:
@@ -194,7 +195,7 @@ class PreparedCases(Generic[T]):
         # A researcher's own code may load several times or in several processes, which would delete each other's files.
         return self._cache.is_lasting and self._plan.model.is_built_in
 
-    def _enter(self, folder: Folder, splits: Mapping[str, Split]) -> list[_Entry[T]]:
+    def _enter(self, folder: CaseTable, splits: Mapping[str, Split]) -> list[_Entry[T]]:
         """Choose the cases to cache from their headers and expected splits, and delete all other cached cases."""
         entries: list[_Entry[T]] = []
         for case in folder.cases:
@@ -228,7 +229,7 @@ class PreparedCases(Generic[T]):
             remedy = self._cache.remedy(sum(each.footprint.disk for each in chosen))
             _log.warning(text, Reason.CACHE_TOO_SMALL.value, need / 2**30, room / 2**30, remedy)
 
-    def _check_all(self, folder: Folder, entries: Sequence[_Entry[T]], threads: int) -> list[Checked[T]]:
+    def _check_all(self, folder: CaseTable, entries: Sequence[_Entry[T]], threads: int) -> list[Checked[T]]:
         needs = [each.footprint.preparing for each in entries]
         order = sorted(range(len(entries)), key=lambda position: entries[position].priority)
         # A researcher's own code may run in several processes, which share the pod's memory.
@@ -295,7 +296,7 @@ class PreparedCases(Generic[T]):
                 raise RuntimeError("a held-out case has changed, so the data must be read again")
             return self._prepare(folder.home_of(case), scan)
 
-    def _keys_of(self, folder: Folder, cases: Sequence[Case]) -> list[str]:
+    def _keys_of(self, folder: CaseTable, cases: Sequence[Case]) -> list[str]:
         """Return each case's cache key, which is a digest of everything that the preprocessed case depends on.
 
         The keys are empty if the cache does not survive a restart, or if the job runs the researcher's own code.

@@ -94,11 +94,10 @@ class Handover:
 
 
 def _grid_channel(data: Path) -> str:
-    from fedward_imaging.datasets.description import find_description  # most jobs need no reader of datasets here
-    from fedward_imaging.datasets.files import walk
+    from fedward_imaging.datasets.snapshot import Snapshot
 
     try:
-        return find_description(data, walk(data)[0]).grid_channel
+        return Snapshot.take(data).description.grid_channel
     except RefusedError:  # the dataset has changed since the training read it
         return ""
 

@@ -10,6 +10,7 @@ from tests.releases import ROOT
 from fedward_autoconfig.tasks import rules_of
 from fedward_cli.records import Result
 from fedward_cli.tasks import commands_for
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import TASKS
@@ -173,4 +174,4 @@ def test_every_task_has_a_row_in_every_table(task, tmp_path):
     assert find_spec(task.program)
     assert find_spec(f"fedward_cli.prediction.{task.name}")
     with pytest.raises(RefusedError):
-        find_labelled(tmp_path, {"diagnosis": ()} if task.has_targets else None, "auto", task)
+        find_labelled(Snapshot.take(tmp_path), {"diagnosis": ()} if task.has_targets else None, task)

@@ -6,12 +6,12 @@ import hashlib
 import os
 import shutil
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.inspection import NO_RECORD, RECORD_VARIABLE
-from fedward_protocol.datasets.walking import walk_folders
 
 _UNUSED_S = 30 * 86_400
 _MANY_FILES = 1000
@@ -31,16 +31,23 @@ def record_folder(root: Path) -> Path | None:
     return records / _name_for(source)
 
 
-def prepare_file(root: Path) -> Path | None:
-    """Create the folder for a dataset's record, and return the path of its database; None if it gets none.
+def prepare_record(root: Path, files: Sequence[Path]) -> None:
+    """Create the folder for the record of a dataset with these files, if it gets one.
 
     A small dataset gets a record only in a folder that the user has named. One from an earlier check is deleted.
     """
     with suppress(OSError):
         if root.is_dir() and (folder := record_folder(root)):
-            if not (os.environ.get(RECORD_VARIABLE) or _is_large(root)):
+            if _is_large(files):
+                folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            elif not os.environ.get(RECORD_VARIABLE):
                 shutil.rmtree(folder, ignore_errors=True)
-                return None
+
+
+def database_of(root: Path) -> Path | None:
+    """Return the path of the database with a dataset's record, and mark it as used; None if the dataset has none."""
+    with suppress(OSError):
+        if root.is_dir() and (folder := record_folder(root)) and (os.environ.get(RECORD_VARIABLE) or folder.is_dir()):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             note = folder / _SOURCE
             note.touch()
@@ -70,19 +77,14 @@ def file_of_digests(root: Path) -> Path | None:
     return records / FILE_DIGESTS / f"{status.st_dev}-{status.st_ino}"
 
 
-def _is_large(root: Path) -> bool:
-    entries = 0
+def _is_large(files: Sequence[Path]) -> bool:
+    if len(files) >= _MANY_FILES:
+        return True
     nbytes = 0
-    for parent, files in walk_folders(root):
-        entries += len(files)
-        if entries >= _MANY_FILES:
-            return True
-        for name in files:
-            with suppress(OSError):
-                nbytes += (parent / name).stat().st_size
-            if nbytes >= _MANY_BYTES:
-                return True
-    return False
+    for path in files:
+        with suppress(OSError):
+            nbytes += path.stat().st_size
+    return nbytes >= _MANY_BYTES
 
 
 def delete_abandoned() -> None:

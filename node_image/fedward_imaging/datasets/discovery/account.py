@@ -14,14 +14,15 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Folder, Unused
-from fedward_imaging.datasets.description import DESCRIPTION, find_description, parse_description
+from fedward_imaging.datasets.case_table import CaseTable, Unused
+from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case
+from fedward_imaging.datasets.description import DESCRIPTION, parse_description
 from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns
 from fedward_imaging.datasets.discovery.unlabelled import scan_files
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CLASS
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import describe_patients
 from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.words import relative_path
@@ -110,16 +111,15 @@ class Account:
         return "; ".join(parts)
 
 
-def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account:
+def account_of(folder: CaseTable, data: Data, shown: Case | None = None) -> Account:
     """List how a job with these `data` settings reads each file and table column of a dataset.
 
     `shown` is the case to present as an example.
     """
     root = folder.root
-    assert root is not None
     if folder.origins:
         return _account_of_pool(folder)
-    files, _ = walk(root)
+    files = folder.snapshot.files
     uses: dict[Path, Role | str] = dict(folder.unused)
     uses |= dict.fromkeys(_files_of(folder.test_cases), Unused.TEST)
     uses |= dict.fromkeys(_files_of(filter(folder.is_unclassified, folder.cases)), Unused.NO_CLASS)
@@ -127,7 +127,7 @@ def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account
     uses |= {path: Role.DECLARATION for case in folder.cases for path in case.legend_files}
     uses |= {table.path: Role.TABLE for table in folder.tables}
     uses |= dict.fromkeys(folder.case_tables + folder.patient_tables, Role.TABLE)
-    uses |= dict.fromkeys(filter(None, [folder.description]), Role.DECLARATION)
+    uses |= dict.fromkeys(filter(None, [folder.description.path]), Role.DECLARATION)
     uses |= {path: Role.DECLARATION for path in folder.split_files if uses.get(path) is not Role.TABLE}
     uses |= {path: Role.OPT_OUTS for path in files if path not in uses and may_be_opt_out_list(path.relative_to(root))}
     split = f"from {folder.sources['split']}" if "split" in folder.sources else "automatic, by patient"
@@ -150,9 +150,9 @@ def account_of_inputs(
         dicom: the resolved paths of DICOM files. They are left out, because they are reported by series instead.
         tables: the tables from which the scans' patients are read.
     """
-    files = []
+    files: list[Path] = []
     for given in inputs:
-        files += walk(given.resolve())[0] if given.is_dir() else [given.parent.resolve() / given.name]
+        files += Snapshot.take(given.resolve()).files if given.is_dir() else [given.parent.resolve() / given.name]
     files = [path for path in dict.fromkeys(files) if path.resolve() not in dicom]
     if not files:
         return Account(())
@@ -172,7 +172,7 @@ def _count_unused(group: FileGroup) -> str:
     return f"{group.count} file{ending} {group.why}"
 
 
-def _account_of_pool(folder: Folder) -> Account:
+def _account_of_pool(folder: CaseTable) -> Account:
     counts = Counter(_uses_of(folder.cases).values())
     groups = [FileGroup(role, "", counts[role], "in the sites' folders", ()) for role in Role if counts[role]]
     groups.append(FileGroup(Role.DECLARATION, "", 1, POOL_FILE, (POOL_FILE,)))
@@ -195,15 +195,14 @@ def _example(root: Path, case: Case | None) -> dict[str, str]:
     return {part: text for part, text in parts.items() if text}
 
 
-def _paths(folder: Folder, files: Sequence[Path]) -> dict[str, Any]:
+def _paths(folder: CaseTable, files: Sequence[Path]) -> dict[str, Any]:
     """Return the dataset.json fields, such as "scanPath", that would locate this dataset's files.
 
     A standard layout needs none.
     """
-    assert folder.root is not None
     if folder.has_masks and folder.format != PAIRS_FORMAT:
         return {}
-    description = find_description(folder.root, files)
+    description = folder.description
     if folder.case_tables:
         return {"caseTable": [relative_path(description.folder, path) for path in folder.case_tables]}
     if description.scan_paths:

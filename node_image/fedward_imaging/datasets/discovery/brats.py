@@ -9,9 +9,11 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Labels, Volume
 from fedward_imaging.datasets.files import distinct_images
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.findings import Code, finding_about
@@ -29,16 +31,16 @@ _CHILDREN: Labels = {"enhancing": frozenset({1}), "core": frozenset({2, 3}), "oe
 RELEASES = {"brats2018": _BRATS_2018, "brats2021": _BRATS_2018, "brats2023": _BRATS_2023}
 
 
-def find_brats(files: Sequence[Path], wanted: str, declared: Labels) -> Folder | None:
+def find_brats(snapshot: Snapshot, wanted: str, declared: Labels) -> CaseTable | None:
     """Return the cases whose files are named as in the BraTS challenge; None if there are none.
 
     Args:
-        files: all files of the dataset's folder.
+        snapshot: the dataset's folder.
         wanted: the job's `data.format`. If it names a BraTS edition, such as brats2021, that edition defines the label
             values, even if the files are named as in another one.
         declared: the dataset's own labels, which take precedence.
     """
-    volumes = [path for path in distinct_images(files) if ending_of(path.name) not in (*PICTURES, *SEGMENTS)]
+    volumes = [path for path in distinct_images(snapshot.files) if ending_of(path.name) not in (*PICTURES, *SEGMENTS)]
     groups: dict[tuple[Path, str], list[tuple[str, Path]]] = defaultdict(list)
     separators: Counter[str] = Counter()
     for path in volumes:
@@ -54,7 +56,7 @@ def find_brats(files: Sequence[Path], wanted: str, declared: Labels) -> Folder |
     release = "brats2023" if separators["-"] > separators["_"] else "brats2021"
     if wanted in RELEASES:
         release = wanted
-    folder = Folder(release, tuple(cases), BRATS_CHANNELS, declared or RELEASES[release])
+    folder = CaseTable(snapshot, release, tuple(cases), BRATS_CHANNELS, declared or RELEASES[release])
     return folder if declared or wanted in ("brats2018", "brats2021") else _with_childrens_labels(folder)
 
 
@@ -68,7 +70,7 @@ def _case(name: str, found: list[tuple[str, Path]]) -> Case:
     return Case(name, images, volumes.get("seg"))
 
 
-def _with_childrens_labels(folder: Folder) -> Folder:
+def _with_childrens_labels(folder: CaseTable) -> CaseTable:
     """Switch the dataset to the four labels of paediatric BraTS if its cases use them.
 
     Early paediatric releases have the three labels of adults under the same file names, so the masks decide.

@@ -7,12 +7,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Suspicion, Unused, Volume
+from fedward_imaging.datasets.case_table import CaseTable, Suspicion, Unused
+from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.files import names_by_path
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, plain_channel, stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, PATIENT, SPLIT, Values
 from fedward_imaging.datasets.refusals import with_example
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.lists.wording import cohort_split
 from fedward_imaging.datasets.splits.split_names import split_named
 from fedward_imaging.datasets.words import folders_of, relative_path
@@ -30,7 +32,7 @@ class CaseList:
         tables: the tables that list the cases.
         telling_columns: the unused table columns whose values differ between rows that give masks of the same scan.
             They may name a label or an observer.
-        stray_masks, suspicions: as in `Folder`.
+        stray_masks, suspicions: as in `CaseTable`.
     """
 
     cases: tuple[Case, ...]
@@ -43,14 +45,14 @@ class CaseList:
     stray_masks: tuple[str, ...] = ()
     suspicions: tuple[Suspicion, ...] = ()
 
-    def as_folder(self, layout: str, root: Path) -> Folder:
-        """Return a `Folder`, the description of a dataset, with these cases and without label names or values."""
-        folder = Folder(
+    def as_folder(self, layout: str, snapshot: Snapshot) -> CaseTable:
+        """Return a `CaseTable`, the description of a dataset, with these cases and without label names or values."""
+        folder = CaseTable(
+            snapshot,
             layout,
             self.cases,
             self.channels,
             {},
-            root=root,
             notices=self.notices,
             unused=self.unused,
             case_tables=self.tables,

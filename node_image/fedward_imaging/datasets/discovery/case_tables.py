@@ -9,7 +9,8 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Unused, Volume
+from fedward_imaging.datasets.case_table import Unused
+from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks

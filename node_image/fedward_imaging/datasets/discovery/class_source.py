@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, Description
 from fedward_imaging.datasets.discovery.class_folders import with_folder_classes
 from fedward_imaging.datasets.path_patterns import CLASS
@@ -32,7 +33,7 @@ FOLDER_TARGET = "class"
 
 
 def from_tables(
-    candidates: Candidates, index: RowIndex, folder: Folder, wanted: Wanted, description: Description
+    candidates: Candidates, index: RowIndex, folder: CaseTable, wanted: Wanted, description: Description
 ) -> Reading | None:
     """Read the scans' classes from the `candidates` tables; return None if their paths give the classes instead.
 
@@ -73,7 +74,7 @@ def from_tables(
     return None
 
 
-def from_folders(folder: Folder, wanted: Wanted, description: Description) -> tuple[Folder, list[str | None]]:
+def from_folders(folder: CaseTable, wanted: Wanted, description: Description) -> tuple[CaseTable, list[str | None]]:
     """Give each case the class that its path shows, and return the dataset with these classes.
 
     Also return for each case the name of the directory that may stand for its patient, or None.
@@ -88,8 +89,7 @@ def from_folders(folder: Folder, wanted: Wanted, description: Description) -> tu
     return replace(folder, cases=tuple(cases)).with_source("classes", source), patients
 
 
-def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> tuple[list[Case], list[str | None]]:
-    assert folder.root is not None
+def _in_folders(folder: CaseTable, wanted: Wanted, description: Description) -> tuple[list[Case], list[str | None]]:
     target, *others = wanted
     patients: list[str | None] = []
     if any(case.classes for case in folder.cases):
@@ -118,7 +118,7 @@ def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> tup
     return cases, patients
 
 
-def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Description) -> bool:
+def _has_ambiguous_folders(folder: CaseTable, wanted: Wanted, description: Description) -> bool:
     try:
         _in_folders(folder, wanted, description)
     except RefusedError as refused:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Suspicion, Unused
+from fedward_imaging.datasets.case_table import Suspicion, Unused
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, stray_mask_notices
 from fedward_imaging.datasets.files import count_kinds, image_files

@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Unused, Volume
+from fedward_imaging.datasets.case_table import Unused
+from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.discovery import rivals
 from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_notices, with_mask_files

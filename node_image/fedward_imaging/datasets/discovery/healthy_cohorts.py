@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.annotation_files import describe_annotations, describe_unread
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.refusals import StrayMaskError
 from fedward_imaging.io.formats import ending_of
@@ -28,7 +28,7 @@ _UNUSED = (
 )
 
 
-def without_doubtful_health(root: Path, folder: Folder, files: Sequence[Path]) -> Folder:
+def without_doubtful_health(root: Path, folder: CaseTable, files: Sequence[Path]) -> CaseTable:
     """Mark the cases as unusable if none has a mask, and the dataset may hold masks that were not read.
 
     Raises:
@@ -41,7 +41,7 @@ def without_doubtful_health(root: Path, folder: Folder, files: Sequence[Path]) -
     has_masks = any(case.label or case.masks for case in folder.cases)
     if has_masks or not any(case.is_blank for case in folder.cases):
         return folder
-    if folder.unopened:
+    if folder.snapshot.unopened:
         fault = _UNOPENED
     elif _has_unread_masks(root, folder, files):
         fault = _UNUSED
@@ -51,7 +51,7 @@ def without_doubtful_health(root: Path, folder: Folder, files: Sequence[Path]) -
     return replace(folder, cases=tuple(cases))
 
 
-def _has_unread_masks(root: Path, folder: Folder, files: Sequence[Path]) -> bool:
+def _has_unread_masks(root: Path, folder: CaseTable, files: Sequence[Path]) -> bool:
     scans = {path for case in folder.cases + folder.test_cases for path in case.files}
     others = [path for path in files if path not in scans]
     if describe_annotations(others) or describe_unread(others):

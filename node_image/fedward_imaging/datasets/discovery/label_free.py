@@ -6,18 +6,16 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Unused
-from fedward_imaging.datasets.description import DESCRIPTION, find_description
-from fedward_imaging.datasets.discovery.classified import find_any, find_scans_of_any_layout
+from fedward_imaging.datasets.case_table import CaseTable, Unused
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.discovery.any_task import find_any
+from fedward_imaging.datasets.discovery.assignment import assign_without_labels
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
+from fedward_imaging.datasets.discovery.scans import find_scans_of_any_layout
 from fedward_imaging.datasets.discovery.unlabelled import scan_files
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import UndescribedError
-from fedward_imaging.datasets.splits.patient_folders import grouping_folders
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import with_joined_patients
-from fedward_imaging.datasets.splits.proposals import resolve
-from fedward_imaging.datasets.splits.sources import declared_proposals, settle
-from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_without_labels
 from fedward_imaging.datasets.tables.table_search import find_tables
 from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
 from fedward_imaging.datasets.voxels.colours import with_colours
@@ -28,7 +26,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import Split
 
 
-def find_unlabelled(root: Path, ignored: Collection[Path] = ()) -> Folder:
+def find_unlabelled(whole: Snapshot, ignored: Collection[Path] = ()) -> CaseTable:
     """Find a folder's scans with their patients and splits, whether or not they have masks or classes.
 
     The scans that dataset.json lists for testing without labels stay unread, as in every job. The `ignored` files
@@ -37,11 +35,10 @@ def find_unlabelled(root: Path, ignored: Collection[Path] = ()) -> Folder:
     Raises:
         RefusedError: the folder has no scans, or its dataset.json or its table of labels is invalid.
     """
-    files, unopened = walk(root)
-    files = [path for path in files if path not in ignored]
-    description = find_description(root, files)
+    snapshot = whole.without(ignored)
+    root, description, files = snapshot.root, snapshot.description, snapshot.files
     tables = find_tables(root, files, description, []).tables
-    folder, stored_channels = find_scans_of_any_layout(root, description, files, "auto", tables)
+    folder, stored_channels = find_scans_of_any_layout(snapshot, "auto", tables)
     # A standard layout omits scans without a mask, such as those that `data import` writes to imagesTs.
     unlisted = tuple(case for case in folder.test_cases if case.split != Split.TEST)
     scans = [*folder.cases, *with_colours(replace(folder, cases=unlisted, channels=stored_channels)).cases]
@@ -54,27 +51,21 @@ def find_unlabelled(root: Path, ignored: Collection[Path] = ()) -> Folder:
     )
     if not description.lists_cases:
         folder = _without_excluded_folders(root, _without_unpaired_masks(root, folder))
-    declared = declared_proposals(folder, description)
-    folder, of_table = read_without_labels(resolve(folder, declared), files, description)
-    check_declared_columns(folder, description)
-    folder = settle(folder, description, declared + of_table, grouping_folders(root, folder.cases), files)
-    folder = _as_in_check(root, folder)
+    folder = _as_in_check(whole, assign_without_labels(folder))
     return replace(
         folder,
         format=UNLABELLED,
         cases=tuple(sorted(folder.cases, key=lambda case: case.name)),
-        description=description.folder / DESCRIPTION if description.document else None,
-        unopened=unopened,
     )
 
 
-def _as_in_check(root: Path, folder: Folder) -> Folder:
+def _as_in_check(snapshot: Snapshot, folder: CaseTable) -> CaseTable:
     """Give each scan the patient and the split that `data check` shows, by which the hospital writes its lists.
 
     Cases that another source gives one patient stay together, and each name of a patient can still be used to opt out.
     """
     try:
-        checked = find_any(root)
+        checked = find_any(replace(snapshot, layout="auto"))
     except RefusedError:
         # Without labels, the hospital checks the folder as unlabelled too.
         return folder
@@ -108,7 +99,7 @@ def _with_declarations_of(shown: Case, case: Case) -> Case:
     )
 
 
-def _without_excluded_folders(root: Path, folder: Folder) -> Folder:
+def _without_excluded_folders(root: Path, folder: CaseTable) -> CaseTable:
     """Leave out the scans in folders such as withdrawn/, which are named like a list of exclusions or opt-outs."""
     places = {name for case in folder.cases for path in case.image_files for name in folders_of(root, path)}
     excluding = set(filter(is_named_for_exclusions, places))
@@ -134,7 +125,7 @@ def _without_excluded_folders(root: Path, folder: Folder) -> Folder:
     return replace(folder, cases=tuple(kept), unused=unused, notices=folder.notices + notices)
 
 
-def _without_unpaired_masks(root: Path, folder: Folder) -> Folder:
+def _without_unpaired_masks(root: Path, folder: CaseTable) -> CaseTable:
     """Leave out the supposed scans whose values show that they are masks, although no scan has their names."""
     single = [case.image_files[0] for case in folder.cases if len(case.image_files) == 1]
     masks = {path for kind in mask_kinds(root, single) for path in kind}
@@ -154,11 +145,12 @@ def _without_unpaired_masks(root: Path, folder: Folder) -> Folder:
 def has_no_labels(root: Path) -> bool:
     """Return whether a folder shows no sign of masks or classes. Masks that cannot be paired are such a sign."""
     try:
-        if any(case.is_labelled for case in find_any(root).cases):
+        snapshot = Snapshot.take(root)
+        if any(case.is_labelled for case in find_any(snapshot).cases):
             return False
     except UndescribedError as refused:
         if refused.has_masks:
             return False
     except RefusedError:
         return False
-    return not mask_kinds(root, scan_files(root, walk(root)[0]))
+    return not mask_kinds(root, scan_files(root, snapshot.files))

@@ -10,12 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Labels, Volume
 from fedward_imaging.datasets.description import NEEDED, TEST_KEYS, VALIDATION_KEYS, Description, invalid, whole_number
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.masks import with_masks
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, same_format
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.splits import Split
@@ -70,12 +72,13 @@ class _Files:
         return self.description.folder / listed.replace("\\", "/").replace("\0", "")
 
 
-def find_listed(description: Description, paths: Sequence[Path]) -> Folder | None:
+def find_listed(snapshot: Snapshot) -> CaseTable | None:
     """Return the cases that dataset.json lists or that lie in nnU-Net's folder imagesTr; None if there are none."""
+    description = snapshot.description
     if not description.channels:
         return None
     document = description.document
-    files = _Files(description, paths)
+    files = _Files(description, snapshot.files)
     training = _training_entries(files)
     if not training:
         return None
@@ -105,28 +108,30 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     )
     layout = "nnunet" if "channel_names" in document else "decathlon"
     channels = tuple(description.channels.values())
-    folder = Folder(layout, tuple(cases), channels, _labels(description), test_cases=test_cases, notices=notices)
+    folder = CaseTable(
+        snapshot, layout, tuple(cases), channels, _labels(description), test_cases=test_cases, notices=notices
+    )
     return replace(folder, stray_masks=_stray_masks(files, cases))
 
 
-def files_elsewhere(description: Description, paths: Sequence[Path]) -> list[Path]:
-    """Return the scans and masks that dataset.json lists, and that are not among the `paths` of its dataset's folder.
+def files_elsewhere(snapshot: Snapshot) -> list[Path]:
+    """Return the scans and masks that dataset.json lists, and that are not in its dataset's folder.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if a list is malformed.
     """
-    document = description.document
+    document = snapshot.description.document
     entries = _entries(document, ["training", *VALIDATION_KEYS, *TEST_KEYS])
     if isinstance(document.get("dataset"), dict):
         entries += [_entry(entry, "dataset") for entry in document["dataset"].values()]
     if not entries:
         return []
-    files = _Files(description, paths)
+    files = _Files(snapshot.description, snapshot.files)
     found: list[Path] = []
     for entry in entries:
         images = entry["image"] if isinstance(entry["image"], list) else [entry["image"]]
         found += filter(None, map(files.find, [*images, entry.get("label", "")]))
-    own = set(paths)
+    own = set(snapshot.files)
     return [path for path in found if path not in own]
 
 

@@ -8,12 +8,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Folder, Legend, Volume
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Legend, Volume
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.files import distinct_images, names_by_path
 from fedward_imaging.datasets.legend.declared import numbered
 from fedward_imaging.datasets.names import is_default_segment_name, stem_of
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import NRRD, PICTURES, SEGMENTS, TIFF, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.labels import label_name
@@ -43,12 +45,13 @@ class _Group:
     masks: list[Path]
 
 
-def find_masks(description: Description, files: Sequence[Path]) -> Folder | None:
+def find_masks(snapshot: Snapshot) -> CaseTable | None:
     """Find the cases that have one mask file per label, or a 3D Slicer segmentation; None if there are none.
 
     The result also has the unlabelled cases that lie beside them.
     """
-    groups = _groups(files)
+    description = snapshot.description
+    groups = _groups(snapshot.files)
     if not groups:
         return None
     channels = tuple(description.channels.values()) or _common_channels(groups)
@@ -62,7 +65,7 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
         "cases have images that match none of the dataset's channels",
         'Name each image after its channel, and list the channels under "channel_names" in a dataset.json.',
     )
-    folder = Folder(MASKS_FORMAT, tuple(cases), channels, description.labels, notices=notices)
+    folder = CaseTable(snapshot, MASKS_FORMAT, tuple(cases), channels, description.labels, notices=notices)
     return folder if description.labels else with_named_labels(folder, description)
 
 
@@ -111,7 +114,7 @@ def has_layers(case: Case) -> bool:
     return len(case.masks) > 1 or len({layer for _, layer in _segments(case)}) > 1
 
 
-def check_masks(folder: Folder) -> Folder:
+def check_masks(folder: CaseTable) -> CaseTable:
     """Mark as unusable each case that lacks the mask of a required label, and warn about masks of unknown labels.
 
     Reading a missing mask as empty would teach the model that the organ is background.
@@ -121,7 +124,7 @@ def check_masks(folder: Folder) -> Folder:
         return folder
     # A label of several values is made up of others, unless it has masks itself.
     needed = [name for name in folder.label_values if len(folder.labels[name]) == 1 or label_name(name) in held]
-    needed = [name for name in needed if name not in folder.undrawn and not folder.missing_is_empty]
+    needed = [name for name in needed if name not in folder.undrawn and not folder.description.missing_is_empty]
     known = {"background", *map(label_name, folder.labels)}
     notices = finding_about(
         [case.name for case in folder.cases if not known.issuperset(map(label_name, case.masks))],
@@ -238,7 +241,7 @@ def has_named_segments(case: Case) -> bool:
     return not all(is_default_segment_name(name) for name, _ in _segments(case))
 
 
-def with_named_labels(folder: Folder, description: Description) -> Folder:
+def with_named_labels(folder: CaseTable, description: Description) -> CaseTable:
     """Return the dataset with labels made from the names of its mask files and segments.
 
     The labels are numbered in alphabetical order.

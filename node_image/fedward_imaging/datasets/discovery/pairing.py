@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Unused
+from fedward_imaging.datasets.case_table import Unused
 from fedward_imaging.datasets.discovery.case_list import CaseList
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
 from fedward_imaging.datasets.words import Words, path_words, pieces_of

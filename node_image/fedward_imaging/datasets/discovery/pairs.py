@@ -8,7 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations, describe_unread
-from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Labels
 from fedward_imaging.datasets.description import Description, invalid, parse_description
 from fedward_imaging.datasets.discovery import rivals
 from fedward_imaging.datasets.discovery.case_list import CaseList, mask_files
@@ -23,6 +24,7 @@ from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tabl
 from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.path_patterns import LABEL
 from fedward_imaging.datasets.refusals import ExplainedError, OfferedDescription, UndescribedError
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import SEGMENTS, ending_of
 from fedward_imaging.samples import evenly
@@ -39,7 +41,7 @@ _NO_MASK = (
 )
 
 
-def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> Folder | None:
+def find_pairs(snapshot: Snapshot) -> CaseTable | None:
     """Find a dataset's scans and pair them with their masks.
 
     The result is None if dataset.json gives neither path patterns nor a table of cases, and no mask is named after a
@@ -49,6 +51,7 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
         RefusedError: DATASET_FORMAT_UNKNOWN if dataset.json does not fit the files, or if they can be paired in two
             ways.
     """
+    root, description, files = snapshot.root, snapshot.description, snapshot.files
     if description.scan_paths and not description.mask_paths:
         raise invalid('has a "scanPath" without a "maskPath"', "add one to segment, or name a target to classify")
     found = declared_cases(description, files) if description.lists_cases else _proposed(root, description, files)
@@ -63,7 +66,7 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
     else:
         _check_healthy_cohort(found, description, files)
     cases = tuple(_with_missing_mask(replace(case, classes={}), description) for case in found.cases)
-    folder = replace(found.as_folder(PAIRS_FORMAT, root), cases=cases, labels=_labels(description))
+    folder = replace(found.as_folder(PAIRS_FORMAT, snapshot), cases=cases, labels=_labels(description))
     if folder.labels:
         return folder
     names_labels = any(case.masks or (case.label and ending_of(case.label.path.name) in SEGMENTS) for case in cases)
@@ -135,7 +138,7 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
     return UndescribedError(cause, Suggestions(description, files).for_unpaired, advice, has_masks=has_masks)
 
 
-def have_sizes_of_scans(folder: Folder) -> bool:
+def have_sizes_of_scans(folder: CaseTable) -> bool:
     """Return whether, in a small sample of cases, any mask has the size of its scan, in any order of the axes."""
     drawn = [(case.files[0], case.label.path) for case in folder.cases if case.label]
     contents = [(content_of(scan), content_of(mask)) for scan, mask in evenly(drawn, _FEW_PAIRS)]

@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.discovery.masks import is_modality
 from fedward_imaging.datasets.discovery.suggestions import Link
@@ -55,7 +55,7 @@ def other_scans(
     return rivals
 
 
-def other_channels(folder: Folder) -> list[OfferedDescription]:
+def other_channels(folder: CaseTable) -> list[OfferedDescription]:
     """Return settings of dataset.json to suggest if each case has several images, which may not all be channels.
 
     There is one suggestion for using each image alone, and one for using all as channels. There are none if all images

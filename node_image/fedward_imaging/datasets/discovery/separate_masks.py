@@ -12,7 +12,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
 from fedward_imaging.datasets.discovery.case_list import mask_files, with_mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_scan
@@ -21,10 +22,11 @@ from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file, without_label_word
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.datasets.unopened import is_present
 
 
-def declared_dataset(root: Path, scans: Sequence[Case]) -> Folder | None:
+def declared_dataset(root: Path, scans: Sequence[Case]) -> CaseTable | None:
     """Return the dataset above the masks' folder `root`, if its dataset.json gives these scans their masks there."""
     path = root.parent / DESCRIPTION
     are_inside = all(file.is_relative_to(root.parent) for scan in scans for file in scan.image_files)
@@ -33,7 +35,7 @@ def declared_dataset(root: Path, scans: Sequence[Case]) -> Folder | None:
     description = read_description(path)
     if not (description.lists_cases or description.mask_names):
         return None
-    dataset = find_cases(root.parent, "auto")
+    dataset = find_cases(Snapshot.take(root.parent))
     masks = [mask for case in dataset.cases for _, mask in mask_files(case)]
     if not all(mask.is_relative_to(root) for mask in masks):
         # The user has chosen other masks than the dataset's, such as those of a second reader.

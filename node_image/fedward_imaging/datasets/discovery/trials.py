@@ -7,13 +7,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.refusals import OfferedDescription
 from fedward_imaging.datasets.voxels.checks import check_case
 from fedward_imaging.io.reading import read_grid
 from fedward_protocol.reasons import Reason, RefusedError
 
-Find = Callable[[Mapping[str, Any], Sequence[Path]], Folder]
+Find = Callable[[Mapping[str, Any], Sequence[Path]], CaseTable]
 """A function that finds the dataset in the given files, using the given fields of dataset.json."""
 
 
@@ -54,7 +54,7 @@ def _tried(choice: OfferedDescription, find: Find) -> Iterator[OfferedDescriptio
         yield from _tried(replace(choice, meaning=meaning, fields={**choice.fields, "resampleTo": channel}), find)
 
 
-def _drawn_channel(folder: Folder) -> str | None:
+def _drawn_channel(folder: CaseTable) -> str | None:
     """Return the first channel whose image has the same size as the mask, judging by the dataset's first case.
 
     Return None if no channel has that size, or if the case has only one image file.

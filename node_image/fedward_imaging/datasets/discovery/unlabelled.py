@@ -19,10 +19,11 @@ from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
 from fedward_imaging.datasets.discovery.pairing import without_masks
-from fedward_imaging.datasets.files import count_kinds, names_by_path, walk, without_unpacked
+from fedward_imaging.datasets.files import count_kinds, names_by_path, without_unpacked
 from fedward_imaging.datasets.incomplete import allow_missing, images_among
 from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
 from fedward_imaging.datasets.scan_descriptions import CHANNEL_KEYS, ScanDescriptions, descriptions_in
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.words import folders_of, mentions
 from fedward_imaging.io.formats import PICTURES, ending_of
@@ -79,7 +80,7 @@ def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channel
     used.update(path for scan in scans if set(scan.images) < set(channels) for path in scan.image_files)
     files = [given.parent.resolve() / given.name for given in inputs if given.is_file()]
     for folder in (given.resolve() for given in inputs if given.is_dir()):
-        files += without_masks(folder, scan_files(folder, walk(folder)[0]))
+        files += without_masks(folder, scan_files(folder, Snapshot.take(folder).files))
     return allow_missing(scans, channels, [path for path in images_among(files) if path not in used])
 
 
@@ -231,7 +232,7 @@ def _described_scans(
     """
     folder = description.folder
     numbering = dict(_described_numbering(descriptions, folder, list(map(plain_channel, channels))))
-    cases = described_cases(replace(description, channels=numbering), walk(folder)[0]).cases
+    cases = described_cases(replace(description, channels=numbering), Snapshot.take(folder).files).cases
     return [(folder / case.name, Case("", case.images, None)) for case in cases]
 
 
@@ -254,7 +255,7 @@ def _image_files(inputs: Sequence[Path]) -> list[Path]:
 
 
 def _images_in(folder: Path) -> list[Path]:
-    files, _ = walk(folder)
+    files = Snapshot.take(folder).files
     images = without_masks(folder, scan_files(folder, files))
     images += _scans_named_like_masks(folder, files, images)
     if not images:

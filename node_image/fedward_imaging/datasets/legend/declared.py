@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from fedward_imaging.datasets.cases import IGNORE, Folder, Labels, Legend
+from fedward_imaging.datasets.cases import IGNORE, Labels, Legend
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -66,15 +66,6 @@ def declaration(labels: Labels, legend: Legend) -> dict[str, Any]:
 
     named = {name: ANY if legend.joins_objects else stored(values) for name, values in labels.items()}
     return {BACKGROUND: stored(frozenset({0})), **named}
-
-
-def declaration_of(folder: Folder) -> dict[str, Any]:
-    """Return the "labels" field of dataset.json with which any subset of the cases gets the whole dataset's labels.
-
-    If an annotation tool's file explains the masks' colours or numbers, the subset still needs that file.
-    """
-    legend = next((case.label.legend for case in folder.cases if case.label), Legend())
-    return declaration(folder.labels, Legend() if legend.source else legend)
 
 
 def _texts(given: Any) -> list[str]:

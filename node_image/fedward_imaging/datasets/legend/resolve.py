@@ -6,8 +6,10 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
-from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Folder, Legend
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Legend
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered, read_declared
 from fedward_imaging.datasets.legend.inference import Reading, infer, infer_colours, palette_pairs
@@ -21,6 +23,7 @@ from fedward_imaging.datasets.legend.tool_files import (
     read_names,
     value_lists,
 )
+from fedward_imaging.datasets.tables.selected_scans import declaration
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.reading import may_have_colours
 from fedward_protocol.datasets.labels import label_name
@@ -30,7 +33,7 @@ from fedward_protocol.reasons import Reason
 _NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that the others have", "export it again")
 
 
-def with_legend(folder: Folder, description: Description, files: Sequence[Path]) -> Folder:
+def with_legend(folder: CaseTable, description: Description, files: Sequence[Path]) -> CaseTable:
     """Return the dataset with a legend for each label map, which says what label each value or colour stands for.
 
     If the dataset has no labels yet, they are taken from an annotation tool's label files or from the label maps.
@@ -67,7 +70,7 @@ def with_legend(folder: Folder, description: Description, files: Sequence[Path])
     return _for_all(replace(folder, labels=reading.labels, notices=folder.notices + notices), reading.legend)
 
 
-def _for_all(folder: Folder, legend: Legend, background: int = 0) -> Folder:
+def _for_all(folder: CaseTable, legend: Legend, background: int = 0) -> CaseTable:
     return replace(folder, cases=tuple(_with(case, legend, background) for case in folder.cases))
 
 
@@ -80,7 +83,7 @@ def _with_background(case: Case, background: int) -> Case:
     return replace(case, masks={name: replace(mask, background=background) for name, mask in case.masks.items()})
 
 
-def _by_name_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path]) -> Folder | None:
+def _by_name_lists(folder: CaseTable, masks: Sequence[Path], files: Sequence[Path]) -> CaseTable | None:
     sources = nearest_files(masks, files, NAME_LISTS)
     lists = {source: read_names(source) for source in dict.fromkeys(sources.values())}
     summaries = summarise([mask for mask, source in sources.items() if lists[source]])
@@ -90,7 +93,7 @@ def _by_name_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path])
     return _by_lists(folder, sources, lists, are_colours=False) if _fit(summaries, sources, lists) else None
 
 
-def _by_colour_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path]) -> Folder | None:
+def _by_colour_lists(folder: CaseTable, masks: Sequence[Path], files: Sequence[Path]) -> CaseTable | None:
     sources = nearest_files(masks, files, COLOUR_LISTS)
     lists = {source: read_colours(source) for source in dict.fromkeys(sources.values())}
     summaries = {path: each.in_colour() for path, each in summarise(list(sources), FEWEST_FILES).items()}
@@ -98,8 +101,8 @@ def _by_colour_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path
 
 
 def _by_value_lists(
-    folder: Folder, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
-) -> Folder | None:
+    folder: CaseTable, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
+) -> CaseTable | None:
     """Return the dataset with its mask values named by the label files of ITK-SNAP or Roboflow.
 
     `lists` holds the name of each value for each such file. A file often serves many studies, so labels that no mask
@@ -138,8 +141,8 @@ def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists:
 
 
 def _by_lists(
-    folder: Folder, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
-) -> Folder | None:
+    folder: CaseTable, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
+) -> CaseTable | None:
     """Return the dataset with each mask's values or colours mapped to labels by an annotation tool's label file.
 
     `sources` gives each mask's label file, and `lists` the name of each value or colour in that file. Return None if
@@ -168,7 +171,7 @@ def _by_lists(
     return replace(folder, cases=tuple(cases), labels=labels, named_by=named_by)
 
 
-def _with_declared_numbers(folder: Folder, paths: Sequence[Path]) -> Folder:
+def _with_declared_numbers(folder: CaseTable, paths: Sequence[Path]) -> CaseTable:
     """Handle masks that are drawn in colour although dataset.json declares the labels as numbers.
 
     A single colour is mapped to a single label. Several colours get a warning, because the numbers do not say which
@@ -194,7 +197,7 @@ def _with_declared_numbers(folder: Folder, paths: Sequence[Path]) -> Folder:
     return replace(folder, notices=(*folder.notices, notice))
 
 
-def _palette_notices(folder: Folder, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[SiteFinding, ...]:
+def _palette_notices(folder: CaseTable, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[SiteFinding, ...]:
     """Return a warning about the masks whose palette assigns colours to indices differently from most other masks."""
     usual: dict[int, int] = {}
     for (index, colour), _ in palette_pairs(summaries.values()).most_common():
@@ -211,3 +214,12 @@ def _palette_notices(folder: Folder, summaries: Mapping[Path, Summary], legend: 
     remedy = "If the colours are the labels, name them in dataset.json:"
     line = infer_colours(summaries.values()).line
     return finding_about(names, Code.PALETTES_DIFFER, f"{message}; the indices decide", remedy, line)
+
+
+def declaration_of(folder: CaseTable) -> dict[str, Any]:
+    """Return the "labels" field of dataset.json with which any subset of the cases gets the whole dataset's labels.
+
+    If an annotation tool's file explains the masks' colours or numbers, the subset still needs that file.
+    """
+    legend = next((case.label.legend for case in folder.cases if case.label), Legend())
+    return declaration(folder.labels, Legend() if legend.source else legend)

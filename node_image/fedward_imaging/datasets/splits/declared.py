@@ -13,7 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.json_files import read_json
@@ -42,7 +43,9 @@ Splits = list[str | None]
 """The split of each case; "" if it is left out, and None if a job draws it."""
 
 
-def with_declared_split(folder: Folder, description: Description, files: Sequence[Path], of_layout: Splits) -> Folder:
+def with_declared_split(
+    folder: CaseTable, description: Description, files: Sequence[Path], of_layout: Splits
+) -> CaseTable:
     """Give each case its declared split, and record the sources and the warnings.
 
     A mistake in split.json or dataset.json is recorded as `split_fault`, because it must not stop a job that has begun.
@@ -99,7 +102,7 @@ def with_declared_split(folder: Folder, description: Description, files: Sequenc
     return _with_sources(folder, description, [*deciding, layout])
 
 
-def with_fault_as_notice(folder: Folder) -> Folder:
+def with_fault_as_notice(folder: CaseTable) -> CaseTable:
     """Turn the fault of a dataset's split into a warning, for a job whose split is already fixed."""
     if not folder.split_fault:
         return folder
@@ -110,7 +113,7 @@ def with_fault_as_notice(folder: Folder) -> Folder:
     return replace(folder, split_fault=None, notices=(*folder.notices, notice))
 
 
-def for_cross_validation(notices: Sequence[SiteFinding], folder: Folder) -> list[SiteFinding]:
+def for_cross_validation(notices: Sequence[SiteFinding], folder: CaseTable) -> list[SiteFinding]:
     """Return a dataset's warnings for a job with `data.fold`, which never tests the cases that a dataset holds out.
 
     Advice to choose one of the dataset's own folds would take the patients of that fold out of the test.
@@ -138,11 +141,11 @@ def for_cross_validation(notices: Sequence[SiteFinding], folder: Folder) -> list
     return kept
 
 
-def _find(folder: Folder, description: Description, files: Sequence[Path]) -> list[Source]:
+def _find(folder: CaseTable, description: Description, files: Sequence[Path]) -> list[Source]:
     """Return the sources in the files that "splitFrom" names, or else in all documents of the dataset."""
     if description.split_from == _FOLDERS:
         return []
-    root = folder.root or description.folder
+    root = folder.root
     chosen = declared_tables(files, description, description.split_from, _KEY)
     if chosen:
         found = find_sources(folder, description, files, chosen)
@@ -160,7 +163,7 @@ def _find(folder: Folder, description: Description, files: Sequence[Path]) -> li
     return found
 
 
-def _check_split_column(folder: Folder, description: Description, found: Sequence[Source]) -> None:
+def _check_split_column(folder: CaseTable, description: Description, found: Sequence[Source]) -> None:
     """Refuse a "splitColumn" that was neither found by the search, nor read together with the cases."""
     column = description.columns.get("split")
     if not column:
@@ -206,14 +209,14 @@ def _with_empty_lists(source: Source, document: object) -> Source:
     return source
 
 
-def _layout(folder: Folder, description: Description, splits: Splits) -> Source:
+def _layout(folder: CaseTable, description: Description, splits: Splits) -> Source:
     """Return the splits that were read together with the cases as one more source."""
     name = folder.sources.get("split", "")
     known = {position: split for position, split in enumerate(splits) if split is not None}
     return Source(name, (), known, is_own=_is_layout_own(folder, description, name))
 
 
-def _is_layout_own(folder: Folder, description: Description, name: str) -> bool:
+def _is_layout_own(folder: CaseTable, description: Description, name: str) -> bool:
     """Return whether the split of the layout, whose source is `name`, is declared in dataset.json."""
     if description.split_from:
         # The files that it names overrule the lists of dataset.json.
@@ -233,7 +236,7 @@ def lists_folds(description: Description) -> bool:
     return any(isinstance(entry, dict) and "fold" in entry for entry in entries)
 
 
-def _restricts(source: Source, folder: Folder) -> bool:
+def _restricts(source: Source, folder: CaseTable) -> bool:
     """Return whether a source keeps any labelled case from training, or overrules those that do."""
     if source.is_own:
         return True
@@ -381,7 +384,7 @@ class _Votes:
         return others
 
 
-def _combine(folder: Folder, layout: Source, stated: Sequence[Source]) -> Splits:
+def _combine(folder: CaseTable, layout: Source, stated: Sequence[Source]) -> Splits:
     """Return the split of each case, which is the strictest of those that the counted sources give it."""
     sources = [*stated, layout]
     others = [source for source in sources if not source.is_own]
@@ -410,7 +413,7 @@ def _split_of_unlisted(sources: Sequence[Source]) -> str | None:
     return None
 
 
-def _trained(folder: Folder, splits: Splits) -> set[int]:
+def _trained(folder: CaseTable, splits: Splits) -> set[int]:
     """Return the cases that a job may train on."""
     trained = set()
     for position, case in enumerate(folder.cases):
@@ -438,7 +441,7 @@ def _is_one_of_several_columns(source: Source, sources: Iterable[Source]) -> boo
 
 
 def _disagreements(
-    folder: Folder, description: Description, sources: Sequence[Source], trained: set[int]
+    folder: CaseTable, description: Description, sources: Sequence[Source], trained: set[int]
 ) -> Iterator[SiteFinding]:
     """Warn about the cases that several sources, or the lists of one, put into different splits."""
     if description.split_from:
@@ -477,13 +480,15 @@ def _line_that_chooses(source: Source, rivals: Sequence[Source], description: De
     return setting(_KEY, _names(description, [source]))
 
 
-def _choice(folder: Folder, description: Description, found: Iterable[Source], *added: Source) -> str:
+def _choice(folder: CaseTable, description: Description, found: Iterable[Source], *added: Source) -> str:
     """Return the line of dataset.json that follows the plain sources among `found`, and those that are `added`."""
     plain = [source for source in _undoubted(found) if _restricts(source, folder)]
     return setting(_KEY, _names(description, [*plain, *added]) or _FOLDERS[0])
 
 
-def _doubts(folder: Folder, description: Description, found: Sequence[Source], splits: Splits) -> Iterator[SiteFinding]:
+def _doubts(
+    folder: CaseTable, description: Description, found: Sequence[Source], splits: Splits
+) -> Iterator[SiteFinding]:
     """Warn about the files that are not followed, unless the split that is followed makes up for them."""
     trained = _trained(folder, splits)
     reported: set[Path] = set()
@@ -500,7 +505,7 @@ def _doubts(folder: Folder, description: Description, found: Sequence[Source], s
             yield _doubt_notice(folder, description, found, suspects)
 
 
-def _unsettled(folder: Folder, found: Sequence[Source], splits: Splits, stated: Sequence[Source]) -> list[Source]:
+def _unsettled(folder: CaseTable, found: Sequence[Source], splits: Splits, stated: Sequence[Source]) -> list[Source]:
     """Return the doubtful sources that can be neither followed nor ignored without a declaration."""
     trained = _trained(folder, splits)
     has_whole_split = _any_is_complete(stated) or any(split in HELD_OUT for split in splits)
@@ -521,7 +526,7 @@ def _unsettled(folder: Folder, found: Sequence[Source], splits: Splits, stated: 
 
 
 def _fault(
-    folder: Folder, description: Description, found: Sequence[Source], unsettled: Sequence[Source]
+    folder: CaseTable, description: Description, found: Sequence[Source], unsettled: Sequence[Source]
 ) -> RefusedError:
     """Return the refusal for sources that share one doubt. Their names may be a person's, so they stay at the site."""
     doubt = unsettled[0].doubt
@@ -537,7 +542,7 @@ def _fault(
     )
 
 
-def _would_matter(source: Source, folder: Folder, splits: Splits, trained: set[int]) -> bool:
+def _would_matter(source: Source, folder: CaseTable, splits: Splits, trained: set[int]) -> bool:
     """Return whether following a doubtful source could change who trains, or who is scored."""
     if not source.splits:
         return _may_hold_missing_split(source, splits)
@@ -564,7 +569,7 @@ def _may_hold_missing_split(source: Source, splits: Splits) -> bool:
 
 
 def _doubt_notice(
-    folder: Folder, description: Description, found: Sequence[Source], suspects: Sequence[Source]
+    folder: CaseTable, description: Description, found: Sequence[Source], suspects: Sequence[Source]
 ) -> SiteFinding:
     """Return the warning about sources that share one doubt."""
     first = suspects[0]
@@ -586,7 +591,7 @@ def _doubt_notice(
 
 
 def _flaws(
-    folder: Folder, description: Description, found: Sequence[Source], deciding: Sequence[Source], unlisted: set[int]
+    folder: CaseTable, description: Description, found: Sequence[Source], deciding: Sequence[Source], unlisted: set[int]
 ) -> Iterator[SiteFinding]:
     """Warn about followed sources that join cohorts, or that may mean to hold out the `unlisted` training cases."""
     for source in deciding:
@@ -618,7 +623,7 @@ def _unplaced_names(source: Source, unlisted: set[int]) -> list[str]:
     return names
 
 
-def _with_sources(folder: Folder, description: Description, sources: Sequence[Source]) -> Folder:
+def _with_sources(folder: CaseTable, description: Description, sources: Sequence[Source]) -> CaseTable:
     """Record the sources that decide on any case, for the check to show."""
     followed = _deciding(folder, sources)
     names = _names(description, followed)
@@ -640,7 +645,7 @@ def _with_sources(folder: Folder, description: Description, sources: Sequence[So
     return folder.with_source("split", text)
 
 
-def _deciding(folder: Folder, sources: Sequence[Source]) -> list[Source]:
+def _deciding(folder: CaseTable, sources: Sequence[Source]) -> list[Source]:
     """Return the sources that split.json and dataset.json do not overrule entirely."""
     own = _own(sources)
     is_closed = _any_is_complete(own)
@@ -659,7 +664,7 @@ def _deciding(folder: Folder, sources: Sequence[Source]) -> list[Source]:
     return deciding
 
 
-def _columns(folder: Folder, followed: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
+def _columns(folder: CaseTable, followed: Sequence[str]) -> Mapping[str, tuple[str, ...]]:
     """Return the uses of the table's columns, of which those that are `followed` give the split."""
     uses = dict(folder.columns)
     others = (*uses.pop("split", ()), *uses.pop("unused", ()))

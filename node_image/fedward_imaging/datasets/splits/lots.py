@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.near_duplicates.search import groups_of
 from fedward_protocol.datasets.seen_patients import inflates_score
 from fedward_protocol.splits import USED_SPLITS, Split
@@ -36,7 +36,7 @@ def shared_lots(patients: Sequence[str], declared: Sequence[Split], groups: Iter
     return lots
 
 
-def copies_of_held_out(folder: Folder, splits: Sequence[Split], groups: Iterable[set[int]]) -> set[int]:
+def copies_of_held_out(folder: CaseTable, splits: Sequence[Split], groups: Iterable[set[int]]) -> set[int]:
     """Return the positions of the cases to leave out, because they would make a near-duplicate's score too high.
 
     The scored case stays, so that a published test set remains whole. None is left out if a split would become empty,

@@ -6,7 +6,8 @@ import hashlib
 from dataclasses import replace
 from typing import Any
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Checked
 from fedward_imaging.datasets.splits.patients import case_patients
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in
 from fedward_protocol.datasets.enrolment import Candidate
@@ -64,7 +65,7 @@ def _content_of(checked: Checked[Any]) -> str:
     return hashlib.sha256(ascii(facts).encode()).hexdigest()
 
 
-def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[SiteFinding]:
+def opt_out_notices(folder: CaseTable, data: Data, matches: Matches) -> list[SiteFinding]:
     """Return warnings about opt-out lines that do not name exactly one patient.
 
     Each warning lists the cases that are left out until the lines are corrected.
@@ -78,7 +79,7 @@ def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[SiteFi
     return notices
 
 
-def check_consent_in_workbooks(folder: Folder) -> None:
+def check_consent_in_workbooks(folder: CaseTable) -> None:
     """Refuse a dataset that uses an Excel table in which a row says that a patient has not consented.
 
     Text tables, such as CSV, get the same check when the opt-outs are read.

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from itertools import permutations
 from typing import Any
 
-from fedward_imaging.datasets.cases import Checked, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Checked
 from fedward_imaging.datasets.splits.declared import for_cross_validation
 from fedward_imaging.datasets.splits.patients import joining_digest, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
@@ -18,7 +19,7 @@ from fedward_protocol.plan import Data
 from fedward_protocol.splits import Split
 
 
-def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[SiteFinding]:
+def notices_of(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> list[SiteFinding]:
     """Return the warnings about a dataset whose cases have been checked. A code can occur more than once."""
     usable = [each for each in checked if each.is_usable]
     notices = list(folder.notices)
@@ -34,12 +35,12 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
     return notices
 
 
-def reading_notices(folder: Folder, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
+def reading_notices(folder: CaseTable, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
     """Return the warnings that reading single cases of a dataset has given."""
     usable = [each for each in checked if each.is_usable]
     notices: list[SiteFinding] = []
     for code, (message, remedy) in FINDINGS.items():
-        if code != Code.SEGMENTS_ABSENT or not folder.missing_is_empty:
+        if code != Code.SEGMENTS_ABSENT or not folder.description.missing_is_empty:
             notices += finding_about(
                 [each.case.name for each in usable if code in each.findings], code, message, remedy
             )
@@ -66,7 +67,7 @@ def _stray_notices(usable: Sequence[Checked[Any]]) -> tuple[SiteFinding, ...]:
     )
 
 
-def _copy_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
+def _copy_notices(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
     # A study of lesions has a copy of the scan for each lesion, which only the masks tell apart.
     of_lesions = (
         "If each represents a different lesion in the scan, keep them, and classify with --target and --lesion."
@@ -108,7 +109,7 @@ def _of_one_lesion(cases: Sequence[Checked[Any]]) -> set[str]:
     return names
 
 
-def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
+def _split_notices(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
     splits = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
     placed = zip(checked, splits, declared_splits(folder, data), strict=True)
     notices = finding_about(

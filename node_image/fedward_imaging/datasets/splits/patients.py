@@ -8,8 +8,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Checked
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.patient_patterns import PatientPatternError, find_patient
 from fedward_imaging.datasets.refusals import ExplainedError, setting
@@ -24,7 +25,7 @@ _ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
 """Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
 
 
-def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
+def case_patients(folder: CaseTable, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
     """Return each case's patient, as the split uses it. With `checked`, cases with equal images are one patient's."""
     patients = group_cases(folder.cases, data.patient_pattern)
     return _join(patients, [joining_digest(case, data) for case in checked]) if checked else patients
@@ -60,7 +61,7 @@ def _group(cases: Sequence[Case], matched: Sequence[str | None], defaults: Seque
     return patients
 
 
-def declared_patients(folder: Folder, description: Description) -> list[str | None]:
+def declared_patients(folder: CaseTable, description: Description) -> list[str | None]:
     """Return the patient that dataset.json's map, or else its pattern, gives each case and then each test case.
 
     Raises:
@@ -81,12 +82,12 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
     return found
 
 
-def with_distinct_patients(folder: Folder, source: str) -> Folder:
+def with_distinct_patients(folder: CaseTable, source: str) -> CaseTable:
     """Record that `source` declares the cases to be of different patients. Their names, and so the split, stay."""
     return replace(folder, has_distinct_patients=True).with_source("patients", folder.sources.get("patients", source))
 
 
-def has_declared_patient(case: Case, folder: Folder, data: Data) -> bool:
+def has_declared_patient(case: Case, folder: CaseTable, data: Data) -> bool:
     """Return whether it is known which other cases of the dataset belong to the patient of `case`."""
     if origin := folder.origins.get(case.name):
         folder, case = origin.folder, origin.case
@@ -97,7 +98,7 @@ def _is_named(case: Case, pattern: str | None) -> bool:
     return bool(case.patient or _match(_BRATS_OR_BIDS, case.name) or (pattern and match_given(pattern, case.name)))
 
 
-def patient_sources(folder: Folder, data: Data) -> list[str]:
+def patient_sources(folder: CaseTable, data: Data) -> list[str]:
     """Return the names of the sources, such as dataset.json, that declare a dataset's patients; [] if none does."""
     sources = [folder.sources["patients"]] if "patients" in folder.sources else []
     if data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in folder.cases):
@@ -107,7 +108,7 @@ def patient_sources(folder: Folder, data: Data) -> list[str]:
     return sources
 
 
-def describe_patients(folder: Folder, data: Data) -> str:
+def describe_patients(folder: CaseTable, data: Data) -> str:
     """Return in words where a dataset's patients come from, such as dataset.json or a table.
 
     Roboflow's file names keep an image's augmented copies together, but do not count as declared patients.
@@ -129,7 +130,7 @@ def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[
     ]
 
 
-def with_joined_patients(folder: Folder, names: Sequence[str | None], source: str) -> Folder:
+def with_joined_patients(folder: CaseTable, names: Sequence[str | None], source: str) -> CaseTable:
     """Join the patients whose cases have one patient in `source`. All others keep their names, and so their split.
 
     `names` has the patient that the source gives each case and then each test case. If it has only one name, and gives
@@ -157,7 +158,7 @@ def with_joined_patients(folder: Folder, names: Sequence[str | None], source: st
     return folder.with_source("patients", f"{followed}, joined with those of {source}" if followed else source)
 
 
-def check_patients_are_known(folder: Folder, data: Data, cases: Sequence[Case]) -> None:
+def check_patients_are_known(folder: CaseTable, data: Data, cases: Sequence[Case]) -> None:
     """Refuse to draw the split of `cases` while a declaration of their patients is damaged, or misses some of them.
 
     Raises:
@@ -172,10 +173,10 @@ def check_patients_are_known(folder: Folder, data: Data, cases: Sequence[Case]) 
             remedy = f"repair that table, {distinct}"
             explanation = f"{notice.message}. {notice.remedy} {notice.hint}".rstrip(". ")
             raise ExplainedError(Reason.MALFORMED, notice.message, explanation, remedy, distinct)
-    description = read_description(folder.description) if folder.description else None
+    description = folder.description
     # A map that only joins cases lists the people with several scans, and so leaves out the others on purpose.
-    lists_everyone = description is not None and 1 in Counter(description.patients.values()).values()
-    if description and (lists_everyone or description.patient_pattern):
+    lists_everyone = 1 in Counter(description.patients.values()).values()
+    if lists_everyone or description.patient_pattern:
         source = f'"{"patientPattern" if description.patient_pattern else "patients"}" in {DESCRIPTION}'
     elif data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in folder.cases):
         source = "data.patientPattern"
@@ -186,7 +187,7 @@ def check_patients_are_known(folder: Folder, data: Data, cases: Sequence[Case]) 
     raise ExplainedError(Reason.MALFORMED, cause, f"{cause} ({listed(missed, 3)})", remedy)
 
 
-def patient_notices(folder: Folder, cases: Sequence[Case], data: Data) -> tuple[SiteFinding, ...]:
+def patient_notices(folder: CaseTable, cases: Sequence[Case], data: Data) -> tuple[SiteFinding, ...]:
     """Warn about the `cases` without a patient, where others have one or the job has a pattern."""
     if not (data.patient_pattern or any(case.patient for case in cases)):
         return ()

@@ -11,7 +11,8 @@ from dataclasses import dataclass, replace
 from enum import IntEnum, StrEnum, auto
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.splits.patients import with_common_patients, with_joined_patients
 from fedward_protocol.splits import Split
 
@@ -19,7 +20,7 @@ _Key = tuple[str, tuple[Path, ...]]
 
 
 class Topic(StrEnum):
-    """Whether a proposal gives the cases' patients or their split. The values are keys of `Folder.sources`."""
+    """Whether a proposal gives the cases' patients or their split. The values are keys of `CaseTable.sources`."""
 
     PATIENTS = "patients"
     SPLIT = "split"
@@ -74,7 +75,7 @@ def proposals_in(cases: Sequence[Case], rank: Rank, source: str) -> list[Proposa
     return patients + propose(Topic.SPLIT, rank, source, [(case, case.split) for case in cases if case.split.is_used])
 
 
-def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
+def resolve(folder: CaseTable, proposals: Sequence[Proposal]) -> CaseTable:
     """Give each case the patient and the split from the highest-ranking source that has one, and record these sources.
 
     Cases to which dataset.json gives one patient stay together, even if a table of classes separates them. Every name
@@ -107,7 +108,7 @@ def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
     return replace(folder, cases=tuple(cases), test_cases=tuple(map(settle, folder.test_cases)), sources=sources)
 
 
-def join_patients(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
+def join_patients(folder: CaseTable, proposals: Sequence[Proposal]) -> CaseTable:
     """Give cases one patient if any declaration does. Folders and studies are guesses, which a declaration overrules.
 
     Taking two people for one costs a little data. Taking one for two tests the model on a patient who trained it, and

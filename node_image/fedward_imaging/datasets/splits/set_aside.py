@@ -10,8 +10,7 @@ import re
 from collections import defaultdict
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.description import read_description
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_protocol.datasets.identifiers import caseless
@@ -23,17 +22,17 @@ _MIN_LETTERS = 3
 _SIMILAR = 0.75
 
 
-def set_aside(folder: Folder) -> frozenset[str]:
+def set_aside(folder: CaseTable) -> frozenset[str]:
     """Return the names of the cases that "setAside" in dataset.json means. An entry is matched as in any other list."""
     return frozenset().union(*(names for _, names in _entries(folder)))
 
 
-def has_set_aside(folder: Folder) -> bool:
+def has_set_aside(folder: CaseTable) -> bool:
     """Return whether dataset.json sets any case aside, even one that has been deleted since."""
     return bool(_listed(folder))
 
 
-def with_misspelt_entries(folder: Folder) -> Folder:
+def with_misspelt_entries(folder: CaseTable) -> CaseTable:
     """Record it as the fault of the split if an entry of "setAside" nearly names a case, which would then be used."""
     unknown = _unknown_entries(folder)
     if not unknown or folder.split_fault:
@@ -57,7 +56,7 @@ def with_misspelt_entries(folder: Folder) -> Folder:
     return replace(folder, split_fault=RefusedError(Reason.MALFORMED, cause, remedy))
 
 
-def set_aside_notices(folder: Folder) -> list[SiteFinding]:
+def set_aside_notices(folder: CaseTable) -> list[SiteFinding]:
     """Return a warning if entries of "setAside" in dataset.json, the list of cases to leave out, match no case."""
     positions = list(map(str, _unknown_entries(folder)))
     if not positions:
@@ -67,10 +66,10 @@ def set_aside_notices(folder: Folder) -> list[SiteFinding]:
     return [SiteFinding.of(Code.SET_ASIDE_UNKNOWN, len(positions), message, remedy)]
 
 
-def _entries(folder: Folder) -> list[tuple[str, set[str]]]:
+def _entries(folder: CaseTable) -> list[tuple[str, set[str]]]:
     """Return each entry with the names of its cases."""
     entries = _listed(folder)
-    if not entries or folder.root is None:
+    if not entries:
         return []
     by_name = defaultdict(set)
     for case in folder.cases:
@@ -80,7 +79,7 @@ def _entries(folder: Folder) -> list[tuple[str, set[str]]]:
     return [(entry, by_name.get(entry) or {folder.cases[at].name for at in finder.find(entry)}) for entry in entries]
 
 
-def _unknown_entries(folder: Folder) -> dict[int, str]:
+def _unknown_entries(folder: CaseTable) -> dict[int, str]:
     return {position: entry for position, (entry, names) in enumerate(_entries(folder), start=1) if not names}
 
 
@@ -92,5 +91,5 @@ def _letters(name: str) -> str:
     return re.sub(r"[\W\d_]", "", caseless(name))
 
 
-def _listed(folder: Folder) -> tuple[str, ...]:
-    return read_description(folder.description).set_aside if folder.description else ()
+def _listed(folder: CaseTable) -> tuple[str, ...]:
+    return folder.description.set_aside

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Suspicion
+from fedward_imaging.datasets.case_table import CaseTable, Suspicion
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits import patient_folders
 from fedward_imaging.datasets.splits.declared import with_declared_split
@@ -44,7 +44,7 @@ from fedward_protocol.findings import Code
 from fedward_protocol.splits import Split
 
 
-def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
+def declared_proposals(folder: CaseTable, description: Description) -> list[Proposal]:
     """Return the patients and splits that the list of cases and dataset.json state for the cases.
 
     Each statement is a `Proposal`, whose rank decides between sources that disagree.
@@ -65,12 +65,12 @@ def declared_proposals(folder: Folder, description: Description) -> list[Proposa
 
 
 def settle(
-    folder: Folder,
+    folder: CaseTable,
     description: Description,
     proposals: Sequence[Proposal],
     grouping: Sequence[str | None] = (),
     files: Sequence[Path] = (),
-) -> Folder:
+) -> CaseTable:
     """Give each case its final patient and split, from `proposals`, from its folders and from the lists of splits.
 
     Args:
@@ -84,7 +84,6 @@ def settle(
         RefusedError: DATASET_FORMAT_UNKNOWN if those folders may as well be years, centres or portions.
     """
     root = folder.root
-    assert root is not None
     is_described = _is_described(folder, description)
     has_patients = any(each.topic is Topic.PATIENTS and each.rank > Rank.FOLDER for each in proposals)
     guessed: list[Proposal] = []
@@ -100,7 +99,7 @@ def settle(
         folder = replace(folder, suspicions=tuple(each for each in folder.suspicions if each.joins_declared))
     elif not description.declares_patients:
         folder = replace(folder, suspicions=folder.suspicions + _shared_folders(folder, description.folder))
-    files = files or walk(root)[0]
+    files = folder.snapshot.files
     unread = unread_description_notices(root, files, description)
     unread += nested_description_notices(root, folder, files, description)
     folder = replace(folder, notices=folder.notices + unread)
@@ -113,9 +112,8 @@ def settle(
     return replace(folder, notices=folder.notices + unfollowed_folder_notices(root, folder.cases))
 
 
-def _with_split_of_names(folder: Folder, description: Description) -> Folder:
+def _with_split_of_names(folder: CaseTable, description: Description) -> CaseTable:
     """Follow the names of the files, or of the folders that dataset.json's patterns skip, if nothing else splits."""
-    assert folder.root is not None
     if folder.split_files or any(case.split is not Split.UNDECIDED for case in folder.cases if case.is_labelled):
         return folder
     source = "the folders"
@@ -132,7 +130,7 @@ def _with_split_of_names(folder: Folder, description: Description) -> Folder:
     return replace(folder, cases=cases).with_source("split", source)
 
 
-def _is_described(folder: Folder, description: Description) -> bool:
+def _is_described(folder: CaseTable, description: Description) -> bool:
     """Return whether dataset.json lists the cases, in which case folder names are not taken for patients or splits.
 
     A labels.csv counts as part of that list, because the DICOM import puts scans that have a class but no mask in
@@ -145,14 +143,13 @@ def _is_described(folder: Folder, description: Description) -> bool:
 
 
 def _folder_patients(
-    folder: Folder, description: Description, grouping: Sequence[str | None], *, is_given: bool
+    folder: CaseTable, description: Description, grouping: Sequence[str | None], *, is_given: bool
 ) -> list[Proposal]:
     """Return a patient for each case whose folder seems to be a patient's.
 
     `is_given` says that another source, such as a table, already names patients. Folders are then used only if they
     surely are patients. They serve as further names of the patients, and cover the cases that the other source omits.
     """
-    assert folder.root is not None
     if patient_folders.hold_several_subjects(folder.root, folder.cases, grouping):
         grouping = patient_folders.grouping_folders(folder.root, folder.cases)
     names = grouping if any(grouping) else _named_patients(folder)
@@ -184,7 +181,7 @@ def _folder_patients(
     return proposals
 
 
-def _shared_folders(folder: Folder, base: Path) -> tuple[Suspicion, ...]:
+def _shared_folders(folder: CaseTable, base: Path) -> tuple[Suspicion, ...]:
     """Return the folders below `base` that look like patients, although their cases count as different ones."""
     cases = [case for case in folder.cases if case.images and not folder.is_unclassified(case)]
     level = patient_folders.joining_level(base, cases, group_cases(cases, None))
@@ -196,12 +193,11 @@ def _shared_folders(folder: Folder, base: Path) -> tuple[Suspicion, ...]:
     return (Suspicion(patients, "their folders", remedy, setting("patientFolder", level)),)
 
 
-def _named_patients(folder: Folder) -> Sequence[str | None]:
+def _named_patients(folder: CaseTable) -> Sequence[str | None]:
     """Return for each case its folder's name, if the folders are named like patients, such as P01 or patient_7.
 
     The result is empty unless some folder groups cases that would otherwise count as different patients.
     """
-    assert folder.root is not None
     names = patient_folders.grouping_folders(folder.root, folder.cases)
     patients = group_cases(folder.cases, None) if names else []
     members = {(name, patient) for name, patient in zip(names, patients, strict=True) if name}

@@ -9,14 +9,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case
 from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, plain_channel, stem_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.splits import Split
 
 
-def with_test_scans(folder: Folder, description: Description) -> Folder:
+def with_test_scans(folder: CaseTable, description: Description) -> CaseTable:
     """Add the test scans without labels that dataset.json lists, so that their patients are not trained on."""
     if folder.format in LISTED_FORMATS:
         return folder

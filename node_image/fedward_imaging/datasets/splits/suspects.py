@@ -12,7 +12,8 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import median
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.near_duplicates.search import groups_of
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.patient_folders import are_named_patients, is_class_of
@@ -46,7 +47,7 @@ class Suspects:
     are_likely: bool = True
 
 
-def find_suspects(folder: Folder, data: Data, *, may_use_classes: bool) -> list[Suspects]:
+def find_suspects(folder: CaseTable, data: Data, *, may_use_classes: bool) -> list[Suspects]:
     """Return the suspected patients, by the names of cases and folders, by unused columns and by similar IDs.
 
     A private job must not use the classes, because one patient's class would then decide whether others train.
@@ -72,7 +73,7 @@ def find_suspects(folder: Folder, data: Data, *, may_use_classes: bool) -> list[
     return suspects
 
 
-def suspect_notices(folder: Folder, suspects: Sequence[Suspects], splits: Sequence[Split]) -> list[SiteFinding]:
+def suspect_notices(folder: CaseTable, suspects: Sequence[Suspects], splits: Sequence[Split]) -> list[SiteFinding]:
     """Return a note about the suspects who share a split, or a warning if `splits` divides some of them."""
     notices: list[SiteFinding] = []
     for each in suspects:
@@ -107,7 +108,7 @@ def _of_spellings(patients: Sequence[str]) -> Suspects:
     return Suspects(groups, "IDs that differ only in leading zeros, separators or accents", remedy)
 
 
-def _of_suspicions(folder: Folder, data: Data, *, may_use_classes: bool) -> Iterator[Suspects]:
+def _of_suspicions(folder: CaseTable, data: Data, *, may_use_classes: bool) -> Iterator[Suspects]:
     for suspicion in folder.suspicions:
         if suspicion.rests_on_classes and not may_use_classes:
             continue
@@ -120,7 +121,7 @@ def _of_suspicions(folder: Folder, data: Data, *, may_use_classes: bool) -> Iter
         yield Suspects(groups, suspicion.sign, suspicion.remedy, suspicion.setting)
 
 
-def _of_names(folder: Folder, data: Data) -> Iterator[Suspects]:
+def _of_names(folder: CaseTable, data: Data) -> Iterator[Suspects]:
     of_classes = _counting_classes(folder.cases)
     positions = defaultdict(set)
     for position, case in enumerate(folder.cases):
@@ -158,7 +159,7 @@ def _counting_classes(cases: Sequence[Case]) -> set[str]:
     return names
 
 
-def _categories(folder: Folder, *, may_use_classes: bool) -> set[frozenset[int]]:
+def _categories(folder: CaseTable, *, may_use_classes: bool) -> set[frozenset[int]]:
     """Return the cases of each class, and of each centre or scanner that a column of a table gives."""
     keys: list[tuple[int, Hashable]] = []
     if may_use_classes:
@@ -172,7 +173,7 @@ def _categories(folder: Folder, *, may_use_classes: bool) -> set[frozenset[int]]
     return set(map(frozenset, _grouped(keys)))
 
 
-def _may_be_classes(folder: Folder, suspects: Suspects) -> bool:
+def _may_be_classes(folder: CaseTable, suspects: Suspects) -> bool:
     """Return whether groups are so few and large that they may be classes, which a private job must not look up."""
     if not 0 < len(suspects.groups) <= _MAX_CLASSES or median(map(len, suspects.groups)) < _MIN_CLASS_SIZE:
         return False

@@ -6,19 +6,20 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.findings import Code, finding_about
 
 
-def with_table_patients(folder: Folder, patients: Mapping[str, str | None]) -> Folder:
+def with_table_patients(folder: CaseTable, patients: Mapping[str, str | None]) -> CaseTable:
     """Record the `patients` that a table gives the cases, by the cases' names, for `join_patients` and opt-outs."""
     cases = (replace(case, table_patient=name) if (name := patients.get(case.name)) else case for case in folder.cases)
     return replace(folder, cases=tuple(cases))
 
 
-def with_warning_of_divided_patients(folder: Folder) -> Folder:
+def with_warning_of_divided_patients(folder: CaseTable) -> CaseTable:
     """Add a warning if a patient of the table was taken for a placeholder, and so counts as several."""
     notices = finding_about(
         divided_cases(folder.cases),

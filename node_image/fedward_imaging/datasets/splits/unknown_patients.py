@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedward_imaging.datasets.cases import Case, Folder, Unused
+from fedward_imaging.datasets.case_table import CaseTable, Unused
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_imaging.datasets.splits.set_aside import has_set_aside
 from fedward_protocol.findings import Code, SiteFinding, finding_about
@@ -20,7 +21,7 @@ _OF_HOSPITAL = Data(dataset="checked")
 """Settings without a pattern of patients, because a researcher's pattern cannot vouch for a hospital's opt-outs."""
 
 
-def without_known_patient(folder: Folder, *, has_opt_outs: bool) -> frozenset[str]:
+def without_known_patient(folder: CaseTable, *, has_opt_outs: bool) -> frozenset[str]:
     """Return the names of the cases that are left out, because the dataset names only the patients of others.
 
     Args:
@@ -36,12 +37,12 @@ def without_known_patient(folder: Folder, *, has_opt_outs: bool) -> frozenset[st
     return unknown
 
 
-def _holds_out_cases(folder: Folder) -> bool:
+def _holds_out_cases(folder: CaseTable) -> bool:
     has_tests = bool(folder.test_cases) or any(case.split == Split.TEST for case in folder.cases)
     return has_tests or has_set_aside(folder) or Unused.EXCLUDED in folder.unused.values()
 
 
-def _has_patient(case: Case, folder: Folder) -> bool:
+def _has_patient(case: Case, folder: CaseTable) -> bool:
     # A table that only joins patients leaves a patient with one scan under the name of that scan.
     return bool(case.table_patient) or has_declared_patient(case, folder, _OF_HOSPITAL)
 

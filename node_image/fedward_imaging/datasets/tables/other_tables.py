@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Folder, Suspicion
+from fedward_imaging.datasets.case_table import CaseTable, Suspicion
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
@@ -26,7 +26,9 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.splits import Split
 
 
-def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
+def read_beside_masks(
+    folder: CaseTable, files: Sequence[Path], description: Description
+) -> tuple[CaseTable, list[Proposal]]:
     """Read the patients of a segmentation dataset from the first table that names most of its scans.
 
     The tables before it may serve another purpose, so their patients only join cases and follow opt-outs.
@@ -36,7 +38,6 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
         that the table gives.
     """
     root = folder.root
-    assert root is not None
     index = RowIndex(root, [replace(case, split=Split.UNDECIDED) for case in folder.cases])
     ignored = () if description.tables or description.columns else (RefusedError,)
     try:
@@ -76,8 +77,8 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
 
 
 def read_without_labels(
-    folder: Folder, files: Sequence[Path], description: Description
-) -> tuple[Folder, list[Proposal]]:
+    folder: CaseTable, files: Sequence[Path], description: Description
+) -> tuple[CaseTable, list[Proposal]]:
     """Read the patients of an unlabelled dataset from every table that a job with labels could take them from.
 
     A classifier uses the table that has its target, however few scans that names. A patient whom it gives must stay
@@ -86,7 +87,6 @@ def read_without_labels(
     Returns:
         As `read_beside_masks`.
     """
-    assert folder.root is not None
     index = RowIndex(folder.root, [replace(case, split=Split.UNDECIDED) for case in folder.cases])
     tables = find_tables(folder.root, files, description, []).tables
     folder, proposals = read_beside_masks(folder, files, description)
@@ -104,8 +104,8 @@ def read_without_labels(
 
 
 def read_beside_classes(
-    folder: Folder, candidates: Candidates, wanted: Wanted, description: Description
-) -> tuple[Folder, list[Proposal]]:
+    folder: CaseTable, candidates: Candidates, wanted: Wanted, description: Description
+) -> tuple[CaseTable, list[Proposal]]:
     """Read the patients of a classification dataset from tables other than its table of classes.
 
     Only labels.csv and the columns that dataset.json names are used. Others that look like patients are suspicions.
@@ -114,7 +114,6 @@ def read_beside_classes(
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
     """
-    assert folder.root is not None
     own = {table.path for table in folder.tables}
     index = RowIndex(folder.root, [replace(case, split=Split.UNDECIDED, lines=(), table=None) for case in folder.cases])
     proposals: list[Proposal] = []
@@ -145,7 +144,7 @@ def read_beside_classes(
     return with_reasons(replace(folder, notices=tuple(notices)), candidates, wanted, description), proposals
 
 
-def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
+def with_unread_table(folder: CaseTable, table: Table, index: RowIndex, refused: RefusedError) -> CaseTable:
     """Add a warning if an unusable table names scans, and has patients that the cases lack.
 
     `refused` says why the table cannot be used.
@@ -155,7 +154,7 @@ def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: Re
     return with_lost_columns(folder, table.columns, refused)
 
 
-def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
+def with_lost_columns(folder: CaseTable, names: Sequence[str], refused: RefusedError) -> CaseTable:
     """Return the dataset with a warning if an unreadable table would have given the cases' patients.
 
     `names` are the table's column names, and `refused` says why it cannot be read. There is no warning if the cases
@@ -173,12 +172,12 @@ def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedErro
     return replace(folder, notices=(*folder.notices, notice))
 
 
-def _with_lost_patients(folder: Folder, warned: Folder, refused: RefusedError) -> Folder:
+def _with_lost_patients(folder: CaseTable, warned: CaseTable, refused: RefusedError) -> CaseTable:
     """Record the table's fault if `warned` has a new warning about it, because opt-outs then cannot be followed."""
     return folder if warned is folder else replace(warned, patients_fault=refused)
 
 
-def check_declared_columns(folder: Folder, description: Description) -> None:
+def check_declared_columns(folder: CaseTable, description: Description) -> None:
     """Refuse a declared column of patients that is in no table that was read."""
     for role in _lacking(folder, description):
         raise invalid(f'has a "{role}Column" that no table of the scans has', "correct that name")
@@ -188,7 +187,7 @@ def _patients_in(reading: Reading) -> dict[str, str | None]:
     return {case.name: case.patient for case in reading.cases if case.lines and "patients" in reading.columns}
 
 
-def _lacking(folder: Folder, description: Description) -> dict[str, str]:
+def _lacking(folder: CaseTable, description: Description) -> dict[str, str]:
     declared = {role: name for role, name in description.columns.items() if role == "patient"}
     return {
         role: name
@@ -197,7 +196,7 @@ def _lacking(folder: Folder, description: Description) -> dict[str, str]:
     }
 
 
-def _with_suspicions(folder: Folder, reading: Reading) -> Folder:
+def _with_suspicions(folder: CaseTable, reading: Reading) -> CaseTable:
     """Return the dataset with the patients that an unused table seems to give, unless the cases already have some."""
     rows = [row for row, case in zip(reading.cases, folder.cases, strict=True) if row.lines and case.classes]
     if not rows:

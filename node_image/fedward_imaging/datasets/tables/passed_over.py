@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import at_site, setting
 from fedward_imaging.datasets.tables import columns
@@ -36,13 +36,12 @@ class _Why(NamedTuple):
     explanation: str
 
 
-def with_reasons(folder: Folder, candidates: Candidates, wanted: Wanted, description: Description) -> Folder:
+def with_reasons(folder: CaseTable, candidates: Candidates, wanted: Wanted, description: Description) -> CaseTable:
     """Return the dataset with the reason for each table that is passed over.
 
     A table that may hold other classes than those in use gets a warning, unless dataset.json declares their source.
     Other reasons are added to the source of the classes, which `data check` shows.
     """
-    assert folder.root is not None
     if description.class_folders or description.tables:
         return folder
     scans = [case for case in folder.cases if case.images]
@@ -62,7 +61,7 @@ def with_reasons(folder: Folder, candidates: Candidates, wanted: Wanted, descrip
     return folder
 
 
-def _other_tables(folder: Folder, candidates: Candidates, wanted: Wanted) -> Iterator[Table]:
+def _other_tables(folder: CaseTable, candidates: Candidates, wanted: Wanted) -> Iterator[Table]:
     used = {folder.table, *(case.table for case in folder.cases), *folder.case_tables}
     yield from (table for table in candidates.tables if table.path not in used)
     for path in candidates.unread:
@@ -72,7 +71,7 @@ def _other_tables(folder: Folder, candidates: Candidates, wanted: Wanted) -> Ite
 
 def _why(
     table: Table,
-    folder: Folder,
+    folder: CaseTable,
     index: RowIndex,
     known: Sequence[Mapping[str, str]],
     wanted: Wanted,
@@ -134,7 +133,7 @@ def _mentions_scans(table: Table, index: RowIndex, description: Description) -> 
     return lacks_header(table, index) or names_scans(table, index, description)
 
 
-def _notice(folder: Folder, reasons: Sequence[_Why], description: Description) -> SiteFinding:
+def _notice(folder: CaseTable, reasons: Sequence[_Why], description: Description) -> SiteFinding:
     if folder.table:
         source = "another table gives the classes, and a second one"
         line = setting("labelTable", [declared_name(table.path, description) for table in folder.tables])

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.description import Description, find_description
-from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout_of, read_label_table, rows_by_scan
@@ -41,11 +41,12 @@ def find_scan_rows(
     root: Path, cases: Sequence[Case], data: Data, skipped: Collection[Path | None]
 ) -> tuple[list[ScanRows], dict[Path, RefusedError]]:
     """Return the tables that name the scans of `cases`, and the errors of those that may, but cannot be followed."""
-    files, _ = walk(root)
+    snapshot = Snapshot.take(root)
+    files = snapshot.files
     paths = [path for path in readable_tables(root, files) if path not in skipped]
     if not paths:
         return [], {}
-    description = find_description(root, files)
+    description = snapshot.description
     scans: dict[tuple[Path, ...], Case] = {}
     for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True):
         if case.images:

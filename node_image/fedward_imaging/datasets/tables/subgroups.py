@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.description import Description, find_description
-from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import case_patients
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, join_rows, layout_of, read_label_table
@@ -70,11 +70,10 @@ def read_subgroups(
 
 
 def _read_subgroups(root: Path, data: Data, wanted: Mapping[str, Sequence[str]], task: BuiltInTask | None) -> Subgroups:
-    folder = find_labelled(root, data.wanted_classes, data.format, task)
+    folder = find_labelled(Snapshot.take(root, data.format), data.wanted_classes, task)
     index = _index(root, folder, data)
-    files, _ = walk(root)
-    description = find_description(root, files)
-    tables, faults = _tables(root, files, list(wanted))
+    description = folder.description
+    tables, faults = _tables(root, folder.snapshot.files, list(wanted))
 
     of_cases: dict[str, dict[str, str]] = {}
     warnings = []
@@ -91,23 +90,22 @@ def _read_subgroups(root: Path, data: Data, wanted: Mapping[str, Sequence[str]],
     return Subgroups(of_cases, warnings)
 
 
-def column_values(root: Path, folder: Folder, data: Data, column: str) -> dict[str, str]:
+def column_values(folder: CaseTable, data: Data, column: str) -> dict[str, str]:
     """Return the values in one column of a dataset's tables by case name, without the cases that have none.
 
     Raises:
         RefusedError: a table with this column is invalid, or contradicts another one.
     """
-    return read_column(root, folder, data, column)[0]
+    return read_column(folder, data, column)[0]
 
 
-def read_column(root: Path, folder: Folder, data: Data, column: str) -> tuple[dict[str, str], list[SiteFinding]]:
+def read_column(folder: CaseTable, data: Data, column: str) -> tuple[dict[str, str], list[SiteFinding]]:
     """Return the result of `column_values`, and warnings about which of a patient's scans the rows describe."""
-    files, _ = walk(root)
-    tables, faults = _tables(root, files, [column])
-    return _cells(column, tables, faults, _index(root, folder, data), find_description(root, files))
+    tables, faults = _tables(folder.root, folder.snapshot.files, [column])
+    return _cells(column, tables, faults, _index(folder.root, folder, data), folder.description)
 
 
-def _index(root: Path, folder: Folder, data: Data) -> RowIndex:
+def _index(root: Path, folder: CaseTable, data: Data) -> RowIndex:
     pairs = zip(folder.cases, case_patients(folder, data), strict=True)
     used = [(case, patient) for case, patient in pairs if case.images and not folder.is_unclassified(case)]
     # Patients who were joined can each have a row of their own.

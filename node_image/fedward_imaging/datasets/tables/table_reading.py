@@ -8,7 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, zip_longest
 
-from fedward_imaging.datasets.cases import Case, Folder, Suspicion
+from fedward_imaging.datasets.case_table import CaseTable, Suspicion
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.lists.wording import cohort_split
@@ -65,7 +66,7 @@ class Reading:
     selects: bool = False
     suspicions: tuple[Suspicion, ...] = ()
 
-    def record_in(self, folder: Folder) -> Folder:
+    def record_in(self, folder: CaseTable) -> CaseTable:
         """Return the dataset `folder` with these tables, their warnings and the use of their columns recorded."""
         return replace(
             folder,

@@ -12,7 +12,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.cases import Case, Suspicion
+from fedward_imaging.datasets.case_table import Suspicion
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.tables import columns

@@ -8,7 +8,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Labels
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Labels
 from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.words import relative_path
@@ -19,7 +20,7 @@ from fedward_protocol.text import listed
 
 
 def nested_description_notices(
-    root: Path, folder: Folder, files: Sequence[Path], followed: Description
+    root: Path, folder: CaseTable, files: Sequence[Path], followed: Description
 ) -> tuple[SiteFinding, ...]:
     """Return a warning if a dataset.json that is nearer to a case than the `followed` one contradicts its reading."""
     nested: dict[Path, Description] = {}

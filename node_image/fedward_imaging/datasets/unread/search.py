@@ -9,11 +9,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys
 from fedward_imaging.datasets.documents import documents_among
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import ExplainedError
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.lists.contents import UnreadableError, read_blocks, read_plain_text
 from fedward_imaging.datasets.splits.lists.listings import table_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, name_columns
@@ -60,19 +61,19 @@ class Unread:
         )
 
 
-def find_unread(root: Path, folder: Folder, cases: Sequence[Case], excluded: Collection[str]) -> Iterator[Unread]:
+def find_unread(folder: CaseTable, cases: Sequence[Case], excluded: Collection[str]) -> Iterator[Unread]:
     """Yield the files, at any depth, that are not read although they may exclude a used case.
 
     Args:
-        root: The dataset's folder.
-        folder: What was found in it.
+        folder: The dataset's table.
         cases: The cases with their final patients.
         excluded: The names of the cases that no job reads.
     """
-    files, _ = walk(root)
+    root = folder.root
+    files = folder.snapshot.files
     finder = CaseFinder(root, cases, files)
     for suspect in _suspects(root, files):
-        if suspect.path == folder.description:
+        if suspect.path == folder.description.path:
             continue
         try:
             names = _excluded_names(suspect)
@@ -86,9 +87,10 @@ def find_unread(root: Path, folder: Folder, cases: Sequence[Case], excluded: Col
             yield Unread(relative_path(root, suspect.path), suspect.kind, used)
 
 
-def misnamed_description(root: Path) -> Unread | None:
+def misnamed_description(snapshot: Snapshot) -> Unread | None:
     """Return a file such as export/dataset.json.txt, if the dataset has no dataset.json."""
-    files, _ = walk(root)
+    root = snapshot.root
+    files = snapshot.files
     if any(path.name == DESCRIPTION for path in files):
         return None
     found = next((each for each in _suspects(root, files) if each.kind is Kind.DESCRIPTION and each.is_certain), None)

@@ -10,7 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_autoconfig.footprint import ScanSize
-from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Volume
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Labels, Volume
 from fedward_imaging.datasets.incomplete import lacking_channels
 from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.datasets.refusals import UnnamedLabelError
@@ -91,7 +92,7 @@ class Images:
         return self.grid.has_position
 
 
-def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
+def read_case(folder: CaseTable, case: Case, channels: Sequence[str]) -> Scan:
     """Read a case's images and labels. For a classifier of whole scans, the label map is empty.
 
     Raises:

@@ -17,7 +17,7 @@ from statistics import median_high, median_low
 from typing import NamedTuple
 
 from fedward_imaging.datasets.annotation_files import Tool, refusal_of_format, tool_of, unread_format
-from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source, is_dicom, open_source
 from fedward_imaging.importing.annotations.shapes import AnnotationError
@@ -80,9 +80,10 @@ def find_export(source: Path) -> Export | None:
     root = source
     if source.is_file():  # COCO keeps annotations/ beside the images
         root = source.parents[1] if source.parent.name.lower() == "annotations" else source.parent
-    files, unopened = walk(root)
+    snapshot = Snapshot.take(root)
+    files = list(snapshot.files)
     is_partial = source.is_file() and any(_has_annotations(path) for path in files if path != source)
-    return Export(root, {path: found[path] for path in files if path in found}, files, unopened, is_partial)
+    return Export(root, {path: found[path] for path in files if path in found}, files, snapshot.unopened, is_partial)
 
 
 def _has_annotations(path: Path) -> bool:

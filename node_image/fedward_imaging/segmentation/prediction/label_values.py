@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_protocol.datasets.label_values import paint_regions
 from fedward_protocol.datasets.labels import label_name
@@ -10,7 +10,7 @@ from fedward_protocol.plan import Data, LabelValue
 from fedward_protocol.reasons import Reason, RefusedError
 
 
-def values_in(folder: Folder, data: Data) -> tuple[LabelValue, ...]:
+def values_in(folder: CaseTable, data: Data) -> tuple[LabelValue, ...]:
     """Return the value that each of the job's regions has in this dataset's label maps.
 
     The order is that in which they are written, so a later region covers an earlier one.

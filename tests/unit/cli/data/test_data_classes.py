@@ -6,14 +6,13 @@ import json
 import numpy as np
 from PIL import Image
 from tests.unit.imaging.datasets.classified_sites import pictures, site, table, volumes
+from tests.unit.imaging.datasets.found import find_cases, find_classified
 from tests.unit.imaging.datasets.sites import write
 from tests.unit.imaging.survey import sites
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
-from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.survey import survey
 
 

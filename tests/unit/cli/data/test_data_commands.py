@@ -12,11 +12,11 @@ import pytest
 import SimpleITK
 from PIL import Image
 from tests.unit.cli.invoking import data
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.survey.sites import NAMES, brats, ct, describe, liver, masks, save, site
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.survey import survey
 

@@ -11,13 +11,13 @@ import nibabel
 import numpy as np
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.survey.sites import save
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request
-from fedward_imaging.datasets.discovery.layouts import find_cases
 
 EXAMPLES = Path(__file__).parents[4] / "examples"
 FIRST = "TCGA_CS_4941_19990101"

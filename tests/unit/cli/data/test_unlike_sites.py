@@ -6,6 +6,7 @@ from collections import Counter
 import numpy as np
 import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures, site, table
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.survey import sites
 
 from fedward_cli.data.distribution import Column, distribute
@@ -15,7 +16,6 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.layouts import find_cases
 
 
 def column(folder, name):

@@ -3,8 +3,8 @@
 import nibabel
 import numpy as np
 from hack.dicom_files import write_rtstruct, write_series
+from tests.unit.imaging.datasets.found import find_cases
 
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.voxels.scans import read_case
 
 SHAPE = (12, 10, 5)

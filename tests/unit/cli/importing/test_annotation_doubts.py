@@ -20,9 +20,8 @@ from tests.unit.cli.importing.annotation_files import (
     labelme,
     qupath,
 )
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import write
-
-from fedward_imaging.datasets.discovery.layouts import find_cases
 
 pytestmark = pytest.mark.filterwarnings("ignore:__array__ implementation:DeprecationWarning")
 

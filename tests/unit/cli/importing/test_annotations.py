@@ -29,9 +29,9 @@ from tests.unit.cli.importing.annotation_files import (
     labelme,
     qupath,
 )
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import declare, noise, sizes_of, split_of, write
 
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
 

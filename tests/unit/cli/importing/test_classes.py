@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 from tests.unit.cli.importing.exports import LIVER, contents, write_study
+from tests.unit.imaging.datasets.found import find_classified
 
-from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.voxels.scans import read_case
 
 

@@ -8,8 +8,7 @@ from functools import partial
 import pytest
 from hack.dicom_files import save, write_rtstruct
 from tests.unit.cli.importing.exports import BESIDE, INSIDE, LIVER, RULES, assert_labels, contents, draw, write_study
-
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from tests.unit.imaging.datasets.found import find_cases
 
 
 @pytest.fixture

@@ -7,8 +7,7 @@ import numpy as np
 import pytest
 from hack.dicom_files import write_rtstruct
 from tests.unit.cli.importing.exports import LIVER, assert_labels, same_study, scans, voxels, write_study
-
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from tests.unit.imaging.datasets.found import find_cases
 
 ERIKA = {"PatientName": "Größe^Erika", "PatientBirthDate": "19570314"}
 

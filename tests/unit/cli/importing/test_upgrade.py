@@ -7,8 +7,7 @@ from pydicom import dcmread
 from pydicom.encaps import encapsulate
 from tests.stored import frozen
 from tests.unit.cli.importing.exports import INSIDE, LIVER, assert_labels, contents, draw, scans, write_study
-
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from tests.unit.imaging.datasets.found import find_cases
 
 
 def slices_in(folder):

@@ -5,10 +5,10 @@ import numpy as np
 import pytest
 from scipy import ndimage
 from tests.unit.cli.small_datasets import GRID, scan_and_mask, write, write_pairs
+from tests.unit.imaging.datasets.found import find_cases
 
 from fedward_cli.errors import InputError
 from fedward_cli.prediction.lesion_masks import LesionMasks
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.unlabelled import group_scans
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.reasons import RefusedError

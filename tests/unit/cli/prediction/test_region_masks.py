@@ -10,6 +10,7 @@ from PIL import Image
 from scipy import ndimage
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.prediction.new_scans import save
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import declare
 from tests.unit.imaging.dicom.reading import OBLIQUE
 from tests.unit.node.trainer import brats_folders as folders
@@ -18,7 +19,6 @@ from tests.unit.node.trainer import program_agent as agent
 from fedward_cli.prediction.log import Log
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.run import predict_with
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.opening import scan_reader
 from fedward_imaging.io.reading import read_file, read_grid
 from fedward_imaging.survey.measurements import mask_of

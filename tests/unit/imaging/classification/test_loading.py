@@ -72,8 +72,9 @@ def test_features_take_no_more_disk_than_the_cache_may(job, monkeypatch):
 
 
 def test_a_large_site_keeps_features_in_half_precision_also_from_an_earlier_start(job):
+    from tests.unit.imaging.datasets.found import find_classified
+
     from fedward_imaging.classification.feature_store import FeatureStore
-    from fedward_imaging.datasets.discovery.classified import find_classified
 
     folder = find_classified(job.folders[0])
     store = FeatureStore(job.state / "features.db", b"")

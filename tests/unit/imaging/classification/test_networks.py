@@ -1,5 +1,7 @@
 """Pictures, the backbone, its stored features, and fine-tuning."""
 
+from pathlib import Path
+
 import numpy as np
 import pytest
 from hack.dicom_files import write_series
@@ -10,7 +12,9 @@ from tests.unit.imaging.classification.fine_tuning import a_task, fine_tuning_pl
 from fedward_cli.prediction.dicom_inputs import find_dicom
 from fedward_cli.prediction.dicom_results import as_files
 from fedward_imaging.classification.logistic import UNKNOWN, log_losses
-from fedward_imaging.datasets.cases import Case, Folder, Volume
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.voxels.scans import read_case, read_images
 from fedward_protocol.reasons import RefusedError
 
@@ -86,7 +90,9 @@ def test_a_slice_in_dicom_arrives_like_a_png_of_it(orientation, tmp_path):
     ((_, series),) = find_dicom([tmp_path / "export"], plan, None).cases
 
     for case in (Case("slice", {"image": Volume(tmp_path / "slice.png")}, None), as_files(series, tmp_path)[0]):
-        in_training = read_case(Folder("table", (case,), ("image",), {}, targets=("diagnosis",)), case, ["image"])
+        in_training = read_case(
+            CaseTable(Snapshot(Path()), "table", (case,), ("image",), {}, targets=("diagnosis",)), case, ["image"]
+        )
         for scan in (in_training, read_images(case, ["image"])):
             assert np.allclose(pictures_of_scan(scan, plan)[0, 0], shown / 255, atol=1e-3)
 

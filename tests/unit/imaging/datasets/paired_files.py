@@ -2,9 +2,9 @@
 
 import numpy as np
 import pytest
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import declare, write
 
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.survey import survey
 

@@ -7,8 +7,8 @@ import nibabel
 import numpy as np
 from PIL import Image
 from tests.loading import load
+from tests.unit.imaging.datasets.found import find_cases
 
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.regions import region_codes, region_names
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.plan import Data

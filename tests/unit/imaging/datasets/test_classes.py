@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from bench.reading import load_examples
 from tests.unit.imaging.datasets.classified_sites import pictures, table, volumes
+from tests.unit.imaging.datasets.found import find_classified
 
-from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.cohort import Changes, Cohort
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder

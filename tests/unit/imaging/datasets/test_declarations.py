@@ -7,10 +7,10 @@ import sys
 
 import pytest
 from tests.loading import load
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
 
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases
 from fedward_imaging.datasets.splits.visits import suspected_visits

@@ -8,15 +8,15 @@ import numpy as np
 import pytest
 from tests.unit.imaging.datasets.sites import write
 
-from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.legend.summaries import summarise
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.importing.sources import list_sources
 from fedward_protocol.datasets.file_digests import FileDigests
 from fedward_protocol.datasets.opt_out_files import find_lists
 from fedward_protocol.reasons import RefusedError
 
 READERS = {
-    "dataset": lambda root: walk(root)[0],
+    "dataset": lambda root: Snapshot.take(root).files,
     "opt-outs": lambda root: [root / path for path in find_lists(root)],
     "import": lambda root: list(list_sources(root, pytest.fail)),
 }

@@ -3,12 +3,11 @@
 import json
 
 import pytest
+from tests.unit.imaging.datasets.found import find_cases, find_classified
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, warnings_of
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet, split_of
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError

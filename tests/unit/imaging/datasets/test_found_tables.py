@@ -6,10 +6,10 @@ from collections import Counter
 import openpyxl
 import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures, site, table, volumes
+from tests.unit.imaging.datasets.found import find_any, find_classified
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.discovery.classified import find_any, find_classified
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError

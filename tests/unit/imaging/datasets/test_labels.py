@@ -8,6 +8,7 @@ import nrrd
 import numpy as np
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import (
     AFFINE,
     NAMES,
@@ -22,7 +23,6 @@ from tests.unit.imaging.datasets.sites import (
     warnings_of,
 )
 
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.regions import undrawn_regions
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.plan import Data

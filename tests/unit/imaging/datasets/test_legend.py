@@ -5,10 +5,10 @@ import json
 import numpy as np
 import pytest
 from PIL import Image, ImageFilter
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import declare, masks_of, noise, split_of, warnings_of, write
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_protocol.reasons import RefusedError
 
 COLOURS = np.array([[0, 0, 0], [255, 0, 0], [0, 255, 0]], np.uint8)

@@ -3,10 +3,10 @@
 import json
 
 import pytest
+from tests.unit.imaging.datasets.found import find_any, find_classified, find_segmented
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, offers, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
 
-from fedward_imaging.datasets.discovery.classified import find_any, find_classified, find_segmented
 from fedward_imaging.datasets.refusals import UndescribedError, explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError

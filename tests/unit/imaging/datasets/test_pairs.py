@@ -3,12 +3,11 @@
 import numpy as np
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets.found import find_any, find_cases, find_classified
 from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, sizes_of, write
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.discovery.classified import find_any, find_classified
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError

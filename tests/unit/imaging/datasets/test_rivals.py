@@ -2,13 +2,13 @@
 
 import numpy as np
 import pytest
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, offers, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import AFFINE, boxes, declare, noise, save, sizes_of, write
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset
 from fedward_cli.data.text import check_text
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.splits.patients import patient_sources
 from fedward_imaging.survey import survey

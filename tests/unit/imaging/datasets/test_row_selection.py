@@ -4,10 +4,10 @@ import json
 
 import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures, table
+from tests.unit.imaging.datasets.found import find_classified
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.refusals import explain
 from fedward_protocol.reasons import RefusedError
 

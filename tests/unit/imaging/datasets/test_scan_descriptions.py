@@ -4,8 +4,8 @@ import json
 
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets.found import find_cases
 
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_protocol.reasons import RefusedError
 

@@ -2,8 +2,8 @@
 
 import pytest
 from tests.unit.imaging.datasets.classified_sites import site
+from tests.unit.imaging.datasets.found import find_classified
 
-from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.splits.suspects import find_suspects, suspect_notices
 from fedward_protocol.plan import Data
 

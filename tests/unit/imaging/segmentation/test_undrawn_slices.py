@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 import torch
 from bench.scoring import score_case
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.segmentation.crops import Crops
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network
 from tests.unit.imaging.survey.sites import describe, site
 
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, load_cases, original_parts
 from fedward_imaging.segmentation.inference import Segmentation

@@ -4,10 +4,10 @@ import shutil
 
 import numpy as np
 import pytest
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.survey import sites
 
 from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.plan import Data

@@ -15,12 +15,14 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from tests.loading import load
+from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.node.trainer import brats_folders as folders
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder, Volume
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case, Checked, Volume
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.regions import region_codes
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_imaging.datasets.splits.split import split_cases
 from fedward_imaging.datasets.splits.suspects import find_suspects
@@ -306,7 +308,9 @@ def test_the_split_depends_only_on_patients_names_and_the_seed(numbers, fraction
 
     def held_out(numbers):
         cases = [Case(f"BraTS-GLI-{number:05}-{visit:03}", {}, None) for number in numbers for visit in (0, 1)]
-        sides = split_cases(Folder("brats", tuple(cases), (), {}), [Checked(case) for case in cases], data, seed)
+        sides = split_cases(
+            CaseTable(Snapshot(Path()), "brats", tuple(cases), (), {}), [Checked(case) for case in cases], data, seed
+        )
         assert sides[::2] == sides[1::2], "both visits of a patient are on one side"
         return {case.name[:-4] for case, side in zip(cases, sides, strict=True) if side == "validation"}
 
@@ -339,7 +343,10 @@ def test_the_patient_is_read_from_the_name_or_else_suspected(cases, pattern, pat
     named = tuple(Case(name, {"ct": Volume(Path(name))}, None) for name in cases)
     assert group_cases(named, pattern) == patients
     data = Data(dataset="site", patient_pattern=pattern)
-    assert bool(find_suspects(Folder("pairs", named, (), {}), data, may_use_classes=True)) == is_suspected
+    assert (
+        bool(find_suspects(CaseTable(Snapshot(Path()), "pairs", named, (), {}), data, may_use_classes=True))
+        == is_suspected
+    )
 
 
 def test_the_hospitals_own_split_is_used_with_any_unicode_normalisation(tmp_path):

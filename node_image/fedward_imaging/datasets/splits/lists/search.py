@@ -13,7 +13,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, Folder
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import LISTED_FORMATS
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, Description
 from fedward_imaging.datasets.splits.lists import wording
 from fedward_imaging.datasets.splits.lists.contents import (
@@ -99,18 +100,18 @@ class Source:
 
 
 def find_sources(
-    folder: Folder, description: Description, files: Sequence[Path], paths: Sequence[Path]
+    folder: CaseTable, description: Description, files: Sequence[Path], paths: Sequence[Path]
 ) -> list[Source]:
     """Return the splits that the documents `paths` state, and the doubtful ones. `files` has all of the dataset."""
     return list(_Search(folder, description, files).sources(paths))
 
 
 class _Search:
-    def __init__(self, folder: Folder, description: Description, files: Sequence[Path]) -> None:
+    def __init__(self, folder: CaseTable, description: Description, files: Sequence[Path]) -> None:
         self._folder = folder
         self._description = description
         self._files = files
-        self._root = folder.root or description.folder
+        self._root = folder.root
         self._finder = CaseFinder(self._root, folder.cases, files)
         self._column = description.columns.get("split", "")
         self._labelled = {position for position, case in enumerate(folder.cases) if case.is_labelled}

@@ -1,0 +1,20 @@
+"""Read a folder's table of cases, without the steps that exclude or check some."""
+
+from fedward_imaging.datasets.discovery import any_task, classified, layouts
+from fedward_imaging.datasets.snapshot import Snapshot
+
+
+def find_cases(root, layout="auto"):
+    return layouts.find_cases(Snapshot.take(root, layout))
+
+
+def find_segmented(root, layout="auto"):
+    return any_task.find_segmented(Snapshot.take(root, layout))
+
+
+def find_classified(root, targets=None, layout="auto"):
+    return classified.find_classified(Snapshot.take(root, layout), targets)
+
+
+def find_any(root, layout="auto"):
+    return any_task.find_any(Snapshot.take(root, layout))
