@@ -27,11 +27,11 @@ from typing import Any
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import PAIRS_FORMAT
 from fedward_imaging.datasets.description import DESCRIPTION, Description, meant_key, own_keys, read_description
-from fedward_imaging.datasets.documents import documents_among
+from fedward_imaging.datasets.documents import READABLE_ENDINGS, documents_among, format_of, title_of
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.lists import wording
-from fedward_imaging.datasets.splits.lists.contents import READABLE_ENDINGS, find_damage, format_of, title_of
+from fedward_imaging.datasets.split_names import is_plain, mentions_split, split_of
+from fedward_imaging.datasets.splits.lists.contents import find_damage
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import read_label_table
 from fedward_imaging.datasets.tables.table import TableError, first_cells, is_table
@@ -364,13 +364,13 @@ def _check_exclusions(suspect: Suspect) -> None:
 def _title_as_split(path: Path, description: Description) -> str:
     """Return what a refusal calls a list whose split would be followed; "" for any other file."""
     title = title_of(path)
-    is_plain = wording.is_plain(title) and bool(wording.split_of(title) or wording.mentions_split(title))
+    is_named = is_plain(title) and bool(split_of(title) or mentions_split(title))
     if description.split_from:
         chosen = [name.replace("\\", "/").removeprefix("./") for name in description.split_from]
         if declared_name(path, description) not in chosen:
             return ""
-        return _without_numbers(path) if is_plain else f'a file under "splitFrom" in {DESCRIPTION}'
-    return _without_numbers(path) if is_plain else ""
+        return _without_numbers(path) if is_named else f'a file under "splitFrom" in {DESCRIPTION}'
+    return _without_numbers(path) if is_named else ""
 
 
 def _without_numbers(path: Path) -> str:

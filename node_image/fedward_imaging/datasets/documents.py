@@ -6,12 +6,50 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from fedward_imaging.datasets.splits.lists.contents import OTHER_ENDINGS, READABLE_ENDINGS, format_of, title_of
+from fedward_imaging.datasets.split_names import split_named
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of
-from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
+from fedward_protocol.datasets.opt_out_files import TEXTS, may_be_opt_out_list
+
+TEXT_TABLES = (".csv", ".tsv")
+PICKLES = (".pkl", ".pickle")
+_SETTINGS = (".json", ".jsonl", ".jsonc", ".json5", ".jsn", ".odgt", ".yaml", ".yml", ".toml", ".ini", ".cfg")
+TEXT_ENDINGS = (*TEXTS, *_SETTINGS, ".md", "")
+READABLE_ENDINGS = (*TEXTS, *_SETTINGS, *PICKLES, ".xlsx", ".md", "")
+OTHER_ENDINGS = (
+    ".xls",
+    ".ods",
+    ".numbers",
+    ".doc",
+    ".docx",
+    ".odt",
+    ".rtf",
+    ".pdf",
+    ".xml",
+    ".mat",
+    ".npy",
+    ".npz",
+    ".parquet",
+)
+"""The endings of the files that may hold a list, but cannot be read."""
 
 _OF_BIDS_SUBJECT = re.compile(r"sub-([^_]+_|[^_.]*\d)")
+
+
+def format_of(path: Path) -> str:
+    """Return a file's ending in lower case, which is .csv for split.csv.gz. A list such as ids.test has none."""
+    _, dot, ending = path.name.lower().removesuffix(".gz").rpartition(".")
+    if not dot or split_named(ending):
+        return ""
+    return dot + ending
+
+
+def title_of(path: Path) -> str:
+    """Return a file's name without its ending."""
+    name = path.name.removesuffix(".gz")
+    if not format_of(path):
+        return name
+    return name.rsplit(".", 1)[0]
 
 
 def documents_among(root: Path, files: Iterable[Path]) -> list[Path]:

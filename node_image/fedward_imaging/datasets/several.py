@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedward_imaging.datasets.description import DESCRIPTION
-from fedward_imaging.datasets.splits.split_names import split_named, split_within
+from fedward_imaging.datasets.split_names import split_named, split_within
 from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.splits import Split

@@ -15,8 +15,7 @@ from fedward_imaging.datasets.names import UNNAMED_CHANNEL, plain_channel, stem_
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, PATIENT, SPLIT, Values
 from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.lists.wording import cohort_split
-from fedward_imaging.datasets.splits.split_names import split_named
+from fedward_imaging.datasets.split_names import cohort_split, split_named
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.splits import Split

@@ -17,7 +17,7 @@ from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentio
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, LABEL, PATIENT, SPLIT
-from fedward_imaging.datasets.splits.split_names import split_within
+from fedward_imaging.datasets.split_names import split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import read_label_table, split_in
 from fedward_imaging.datasets.tables.row_index import RowIndex

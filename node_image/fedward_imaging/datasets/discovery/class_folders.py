@@ -12,8 +12,8 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.discovery.masks import is_modality
 from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.split_names import is_container, split_within
 from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_parts
-from fedward_imaging.datasets.splits.split_names import is_container, split_within
 from fedward_imaging.datasets.tables.columns import class_in
 from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, words_of
 from fedward_protocol.datasets.channels import channel_name

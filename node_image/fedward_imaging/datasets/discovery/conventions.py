@@ -11,7 +11,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.discovery.masks import is_label_file
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.splits.split_names import split_of_text
+from fedward_imaging.datasets.split_names import split_of_text
 from fedward_imaging.datasets.words import folder_words, folders_of
 
 _OF_MASKS = re.compile(r"(seg|segmentation(class)?|label(map)?|mask|annotation|gt|groundtruth)s?")

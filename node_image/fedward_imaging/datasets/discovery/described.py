@@ -15,7 +15,7 @@ from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CHANNEL, CLASS, LABEL, PATIENT, SPLIT, PathPattern, Values
 from fedward_imaging.datasets.refusals import with_example
-from fedward_imaging.datasets.splits.split_names import split_of_text
+from fedward_imaging.datasets.split_names import split_of_text
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import RefusedError

@@ -31,7 +31,7 @@ from fedward_imaging.datasets.discovery.unlabelled import (
 )
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.refusals import UndescribedError
-from fedward_imaging.datasets.splits.split_names import folder_split
+from fedward_imaging.datasets.split_names import folder_split
 from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
 from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, mentions, path_words, relative_path
 from fedward_imaging.io.formats import PICTURES, ending_of

@@ -19,8 +19,8 @@ from fedward_imaging.datasets.discovery.case_list import mask_files
 from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, GROUPS, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.split_names import split_within
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
-from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name

@@ -15,8 +15,8 @@ from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentio
 from fedward_imaging.datasets.discovery.masks import is_modality
 from fedward_imaging.datasets.discovery.suggestions import Link
 from fedward_imaging.datasets.refusals import OfferedDescription
+from fedward_imaging.datasets.split_names import folder_split, split_of_text
 from fedward_imaging.datasets.splits.patient_folders import are_named_patients, are_parts
-from fedward_imaging.datasets.splits.split_names import folder_split, split_of_text
 from fedward_imaging.datasets.words import Words, folders_of, path_words, pieces_of
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import read_grid

@@ -21,7 +21,6 @@ from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_imaging.datasets.splits.lists.listings import LEFT_OUT
 from fedward_imaging.datasets.splits.lists.search import HELD_OUT, Doubt, Source, find_sources
-from fedward_imaging.datasets.splits.lists.wording import NOT_TEST
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables
 from fedward_protocol.findings import Code, SiteFinding, finding_about
@@ -31,7 +30,7 @@ from fedward_protocol.text import listed
 
 _KEY = "splitFrom"
 _FOLDERS = ("folders",)
-_STRICTEST_FIRST = (Split.TEST, Split.VALIDATION, LEFT_OUT, Split.TRAINING, NOT_TEST)
+_STRICTEST_FIRST = (Split.TEST, Split.VALIDATION, LEFT_OUT, Split.TRAINING, Split.UNDECIDED)
 UNCHOSEN_FOLDS = SiteFinding.of(
     Code.SPLIT_NOT_APPLIED,
     1,
@@ -243,7 +242,7 @@ def _restricts(source: Source, folder: CaseTable) -> bool:
     unlisted = LEFT_OUT if source.is_complete else Split.TRAINING
     for position, case in enumerate(folder.cases):
         split = source.splits.get(position, unlisted)
-        if case.is_labelled and split not in (Split.TRAINING, NOT_TEST):
+        if case.is_labelled and split not in (Split.TRAINING, Split.UNDECIDED):
             return True
     return False
 
@@ -323,7 +322,7 @@ def _as_own_validation(fold: Source) -> Source:
 
 def _without_validation(fold: Source) -> Source:
     return replace(
-        fold, splits={**fold.splits, **dict.fromkeys(fold.cases_in(Split.TRAINING, Split.VALIDATION), NOT_TEST)}
+        fold, splits={**fold.splits, **dict.fromkeys(fold.cases_in(Split.TRAINING, Split.VALIDATION), Split.UNDECIDED)}
     )
 
 
@@ -335,7 +334,7 @@ def _votes(sources: Iterable[Source]) -> dict[int, set[str]]:
         for position, split in source.splits.items():
             if split == Split.TRAINING and not validates:
                 # A source without validation cases leaves their choice among its training cases to others.
-                votes[position].add(NOT_TEST)
+                votes[position].add(Split.UNDECIDED)
             else:
                 votes[position].add(split)
     return dict(votes)
@@ -349,7 +348,7 @@ def _disputed(sources: Sequence[Source]) -> set[int]:
         splits = votes - {LEFT_OUT}
         if Split.TEST not in splits:
             # "Not test" agrees both with training and with validation.
-            splits.discard(NOT_TEST)
+            splits.discard(Split.UNDECIDED)
         if len(splits) > 1:
             disputed.add(position)
     return disputed
@@ -373,7 +372,7 @@ class _Votes:
         """Return the votes on a case that are not overruled."""
         own = self.own.get(position)
         others = self.others.get(position, set())
-        if own == {NOT_TEST} and Split.VALIDATION in others:
+        if own == {Split.UNDECIDED} and Split.VALIDATION in others:
             # The declaration left open who validates.
             return {Split.VALIDATION}
         if own:
@@ -399,7 +398,7 @@ def _combine(folder: CaseTable, layout: Source, stated: Sequence[Source]) -> Spl
     else:
         # Nobody validates yet, so a job draws its validation patients from the training cases.
         training = None
-    return [training if split in (Split.TRAINING, NOT_TEST) else split for split in splits]
+    return [training if split in (Split.TRAINING, Split.UNDECIDED) else split for split in splits]
 
 
 def _split_of_unlisted(sources: Sequence[Source]) -> str | None:

@@ -9,9 +9,8 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.splits.lists.wording import cohort_split, plain_split_of
+from fedward_imaging.datasets.split_names import cohort_split, folder_split, is_container, plain_split_of, split_within
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
-from fedward_imaging.datasets.splits.split_names import folder_split, is_container, split_within
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.splits import Split
@@ -98,7 +97,7 @@ def _without_class(case: Case, stem: str) -> str:
 
 def _held_out_by(names: Sequence[str]) -> Split | None:
     """Return the split of the first name such as holdout, eval or Testdata."""
-    return next((Split(split) for split in map(plain_split_of, names) if split in (Split.VALIDATION, Split.TEST)), None)
+    return next((split for split in map(plain_split_of, names) if split in (Split.VALIDATION, Split.TEST)), None)
 
 
 def _folders(root: Path, case: Case) -> list[str]:

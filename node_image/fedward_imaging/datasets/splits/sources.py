@@ -14,6 +14,7 @@ from fedward_imaging.datasets.case_table import CaseTable, Suspicion
 from fedward_imaging.datasets.cases import LISTED_FORMATS, Case
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.split_names import is_container
 from fedward_imaging.datasets.splits import patient_folders
 from fedward_imaging.datasets.splits.declared import with_declared_split
 from fedward_imaging.datasets.splits.folder_splits import (
@@ -36,7 +37,6 @@ from fedward_imaging.datasets.splits.proposals import (
     proposed_splits,
     resolve,
 )
-from fedward_imaging.datasets.splits.split_names import is_container
 from fedward_imaging.datasets.unread.nested_descriptions import nested_description_notices
 from fedward_imaging.datasets.unread.search import unread_description_notices
 from fedward_imaging.datasets.words import folders_of

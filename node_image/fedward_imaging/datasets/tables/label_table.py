@@ -16,8 +16,7 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
-from fedward_imaging.datasets.splits.lists.wording import cohort_split, split_of_cell
-from fedward_imaging.datasets.splits.split_names import folder_split, split_within
+from fedward_imaging.datasets.split_names import cohort_split, folder_split, split_of_cell, split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.column_matching import Aspect, aspect_of
 from fedward_imaging.datasets.tables.finding_lists import are_within_cells

@@ -12,7 +12,7 @@ from fedward_imaging.datasets.case_table import CaseTable, Suspicion
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
-from fedward_imaging.datasets.splits.lists.wording import cohort_split
+from fedward_imaging.datasets.split_names import cohort_split
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, propose
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import class_columns, exclusive_columns, with_class_columns

@@ -9,7 +9,7 @@ from pathlib import Path
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.refusals import competing, setting
-from fedward_imaging.datasets.splits.split_names import folder_split
+from fedward_imaging.datasets.split_names import folder_split
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
 from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, is_named_labels

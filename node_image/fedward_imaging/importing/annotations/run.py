@@ -19,7 +19,7 @@ from fedward_imaging.datasets.annotation_files import Tool
 from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered
 from fedward_imaging.datasets.legend.inference import FOREGROUND
-from fedward_imaging.datasets.splits.split_names import OF_IMAGES, folder_split, split_within
+from fedward_imaging.datasets.split_names import OF_IMAGES, folder_split, split_within
 from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.importing.annotations.coco import read_coco
 from fedward_imaging.importing.annotations.cvat import read_cvat

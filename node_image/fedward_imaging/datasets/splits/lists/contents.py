@@ -15,14 +15,13 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from fedward_imaging.datasets.documents import PICKLES, READABLE_ENDINGS, TEXT_ENDINGS, TEXT_TABLES, format_of, title_of
 from fedward_imaging.datasets.refusals import ExplainedError
+from fedward_imaging.datasets.split_names import plain_split_of, split_named, split_of
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
-from fedward_imaging.datasets.splits.lists.wording import plain_split_of, split_of
-from fedward_imaging.datasets.splits.split_names import split_named
 from fedward_imaging.datasets.tables.columns import is_key
 from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_titled_sheets
 from fedward_protocol.datasets.name_index import without_decimals
-from fedward_protocol.datasets.opt_out_files import TEXTS
 from fedward_protocol.parsing.json_text import JsonError, TooDeepError, parse_json
 from fedward_protocol.parsing.rows import (
     HEAD_LINES,
@@ -37,28 +36,6 @@ from fedward_protocol.reasons import Reason
 from fedward_protocol.spreadsheets import plain_cell
 
 Cells = Sequence[str]
-
-_TABLES = (".csv", ".tsv")
-_PICKLES = (".pkl", ".pickle")
-_SETTINGS = (".json", ".jsonl", ".jsonc", ".json5", ".jsn", ".odgt", ".yaml", ".yml", ".toml", ".ini", ".cfg")
-TEXT_ENDINGS = (*TEXTS, *_SETTINGS, ".md", "")
-READABLE_ENDINGS = (*TEXTS, *_SETTINGS, *_PICKLES, ".xlsx", ".md", "")
-OTHER_ENDINGS = (
-    ".xls",
-    ".ods",
-    ".numbers",
-    ".doc",
-    ".docx",
-    ".odt",
-    ".rtf",
-    ".pdf",
-    ".xml",
-    ".mat",
-    ".npy",
-    ".npz",
-    ".parquet",
-)
-"""The endings of the files that may hold a list, but cannot be read."""
 
 _MAX_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
@@ -93,22 +70,6 @@ class Block:
     header: Cells | None = None
 
 
-def format_of(path: Path) -> str:
-    """Return a file's ending in lower case, which is .csv for split.csv.gz. A list such as ids.test has none."""
-    _, dot, ending = path.name.lower().removesuffix(".gz").rpartition(".")
-    if not dot or split_named(ending):
-        return ""
-    return dot + ending
-
-
-def title_of(path: Path) -> str:
-    """Return a file's name without its ending."""
-    name = path.name.removesuffix(".gz")
-    if not format_of(path):
-        return name
-    return name.rsplit(".", 1)[0]
-
-
 def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
     """Return the lists and tables in a file. A text is not parsed unless its lower-case form contains `clue`.
 
@@ -124,12 +85,12 @@ def read_blocks(path: Path, clue: re.Pattern[str] | None = None) -> list[Block]:
         text = readable_text(content)
         if clue and not clue.search(text.lower()):
             return []
-        if ending in _PICKLES:
+        if ending in PICKLES:
             return list(_in_document(read_pickled_lists(content)))
         return _in_text(text, ending)
     except _TooLargeError as error:
         # A plain table's header has already shown whether it matters.
-        if path.suffix.lower() not in _TABLES and _may_hold_split(path):
+        if path.suffix.lower() not in TEXT_TABLES and _may_hold_split(path):
             cause = f"is larger than the limit of {error.limit >> 20} MiB, and may hold a split"
             remedy = "move it out of the dataset, and write any split into split.json"
             raise ExplainedError(Reason.MALFORMED, f"a list {cause}", f"{path.name} {cause}", remedy) from None
@@ -161,7 +122,7 @@ def find_damage(path: Path) -> str:
     if bytes(8) in content:
         # No encoding has so many zeros in a row, but an interrupted copy does.
         return "is not plain text to its end"
-    return _open_quote(readable_text(content)) if ending in _TABLES else ""
+    return _open_quote(readable_text(content)) if ending in TEXT_TABLES else ""
 
 
 def _open_quote(text: str) -> str:
@@ -176,7 +137,7 @@ def _content(path: Path) -> bytes:
     ending = format_of(path)
     if ending not in READABLE_ENDINGS:
         raise UnreadableError
-    limit = _MAX_PICKLED_BYTES if ending in _PICKLES else MAX_TABLE_BYTES
+    limit = _MAX_PICKLED_BYTES if ending in PICKLES else MAX_TABLE_BYTES
     try:
         if not path.is_file():
             raise UnreadableError
@@ -226,7 +187,7 @@ def _in_text(text: str, ending: str) -> list[Block]:
     parsed = _by_parser(text, lines, ending)
     if parsed is not None:
         return parsed
-    if ending in _TABLES:
+    if ending in TEXT_TABLES:
         return list(_under_headings(lines, is_table=True))
     blocks = list(_under_keys("\n".join(lines)))
     for block in blocks:

@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from itertools import chain, filterfalse
 from pathlib import Path
 
+from fedward_imaging.datasets import split_names
 from fedward_imaging.datasets.description import DESCRIPTION, own_keys
-from fedward_imaging.datasets.splits.lists import wording
+from fedward_imaging.datasets.split_names import plain_split_of, split_of
 from fedward_imaging.datasets.splits.lists.contents import Block, Cells, read_blocks
-from fedward_imaging.datasets.splits.lists.wording import NOT_TEST, plain_split_of, split_of
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.columns import is_identifier
 from fedward_protocol.datasets.classes import class_name
@@ -31,7 +31,7 @@ _FOLD = re.compile(r"(cv|k|strat|val|validation)?fold(id|no|number)?|split|parti
 _FRACTION = re.compile(r"-?\d{0,3}[.,]\d+(e-?\d+)?%?")
 _YES = frozenset({"1", "true", "yes", "y", "x"})
 _NO = frozenset({"0", "false", "no", "n", ""})
-_FLAG_PRECEDENCE = (Split.VALIDATION, Split.TEST, Split.TRAINING, NOT_TEST)
+_FLAG_PRECEDENCE = (Split.VALIDATION, Split.TEST, Split.TRAINING, Split.UNDECIDED)
 """The order in which the columns count if a row says yes in several."""
 _FIRST_ROWS = 30
 _MAX_WORDS = 200
@@ -124,7 +124,7 @@ def table_of(path: Path, block: Block) -> Listing:
         # Tables that were joined repeat their header.
         if padded != header:
             body.append(padded)
-    return Listing(path, "", header, body, has_results=any(map(wording.names_metric, header)))
+    return Listing(path, "", header, body, has_results=any(map(split_names.names_metric, header)))
 
 
 def _padded(row: Cells, width: int) -> Cells:
@@ -164,7 +164,7 @@ def _splits_among(texts: Iterable[str]) -> set[str]:
 
 
 def _is_heading(cell: str) -> bool:
-    return is_identifier(cell) or has_role(cell, _FOLD) or wording.names_metric(cell)
+    return is_identifier(cell) or has_role(cell, _FOLD) or split_names.names_metric(cell)
 
 
 def _looks_like_data(cells: Cells) -> bool:
@@ -182,7 +182,7 @@ def _listings(path: Path, name: Path, block: Block, split_column: str) -> Iterat
     if block.keys == ("dataset",) and "images" in (block.header or ()):
         # This is nnU-Net's name for its training list.
         block = replace(block, keys=(Split.TRAINING,))
-    keys = list(filter(None, map(wording.without_split, block.keys)))
+    keys = list(filter(None, map(split_names.without_split, block.keys)))
     table = replace(table_of(path, block), group="/".join([f"{name}{path.suffix}", *keys]))
     if not any(map(_may_be_name, chain.from_iterable(table.rows))):
         # It holds only scores, or the shares of the splits.
@@ -222,7 +222,7 @@ def _by_cells(table: Listing, split_column: str) -> Iterator[Listing]:
         return
     for column, heading in enumerate(table.header):
         is_declared = bool(split_column) and class_name(heading) == class_name(split_column)
-        listing = _by_cells_of(table, column, is_certain=is_declared or wording.mentions_split(heading))
+        listing = _by_cells_of(table, column, is_certain=is_declared or split_names.mentions_split(heading))
         if listing:
             yield listing
 
@@ -237,7 +237,7 @@ def _by_cells_of(table: Listing, column: int, *, is_certain: bool) -> Listing | 
     if is_identifier(heading) and not is_certain:
         # Cases may have names such as test_7.
         return None
-    meanings = {cell: wording.split_of_cell(cell) for cell in distinct if columns.class_in(cell)}
+    meanings = {cell: split_names.split_of_cell(cell) for cell in distinct if columns.class_in(cell)}
     if any(meanings.values()):
         is_named = is_certain or has_role(heading, columns.PERHAPS_SPLIT)
         if is_named or _splits_among(meanings):
@@ -272,7 +272,7 @@ def _joins_cohorts(split_of_cell: Mapping[str, str | None]) -> bool:
     cohorts = defaultdict(set)
     for cell, split in split_of_cell.items():
         if split not in (Split.TRAINING, LEFT_OUT):
-            cohorts[split].add(wording.cohort_of(cell))
+            cohorts[split].add(split_names.cohort_of(cell))
     return any(len(names) > 1 for names in cohorts.values())
 
 
@@ -331,7 +331,7 @@ def _by_headings(table: Listing, name: Path) -> Iterator[Listing]:
         if _are_yes_or_no(names):
             # `_by_flags` reads these.
             continue
-        group = f"{table.group}/{wording.without_split(heading)}"
+        group = f"{table.group}/{split_names.without_split(heading)}"
         rows = [[cell] for cell in names]
         yield Listing(table.path, group, [""], rows, [split] * len(rows), is_plain=_is_plain_name(name.name))
 
@@ -353,11 +353,11 @@ def _by_name(table: Listing, name: Path, keys: Sequence[str]) -> Iterator[Listin
     has_plain_names = all(map(_is_plain_name, [name.name, *inner]))
     yield replace(
         table,
-        group="/".join([*outer, wording.without_split(names[position])]),
+        group="/".join([*outer, split_names.without_split(names[position])]),
         splits=[split_of(names[position])] * len(table.rows),
         is_plain=has_plain_names and not _may_be_output(table, name),
         has_details=any(map(_is_detail, table.header)),
-        has_results=table.has_results or any(map(wording.names_output, inner)),
+        has_results=table.has_results or any(map(split_names.names_output, inner)),
     )
 
 
@@ -370,7 +370,7 @@ def _is_default_title(name: str) -> bool:
 
 def _may_be_output(table: Listing, name: Path) -> bool:
     """Return whether a table lies in a folder of results, or has mostly fractions beside its names."""
-    if any(map(wording.names_output, name.parent.parts)):
+    if any(map(split_names.names_output, name.parent.parts)):
         return True
     details: list[str] = []
     for row in table.rows[:_FIRST_ROWS]:
@@ -380,15 +380,15 @@ def _may_be_output(table: Listing, name: Path) -> bool:
 
 
 def _is_detail(heading: str) -> bool:
-    return not (is_identifier(heading) or wording.is_plain(heading))
+    return not (is_identifier(heading) or split_names.is_plain(heading))
 
 
 def _is_plain_name(name: str) -> bool:
-    if wording.mentions_split(name):
+    if split_names.mentions_split(name):
         return True
     if _OTHER_SENSES.search(name):
         return False
-    return wording.is_plain(name)
+    return split_names.is_plain(name)
 
 
 def _by_fold_numbers(table: Listing, known: Sequence[str | None]) -> Iterator[Listing]:
@@ -398,7 +398,7 @@ def _by_fold_numbers(table: Listing, known: Sequence[str | None]) -> Iterator[Li
         for fold in _fold_numbers(heading, cells):
             splits: list[str | None] = []
             for cell, split in zip(cells, known, strict=True):
-                if split not in (None, Split.TRAINING, NOT_TEST):
+                if split not in (None, Split.TRAINING, Split.UNDECIDED):
                     # A row that is tested or left out belongs to no fold.
                     splits.append(None)
                 elif cell == fold:

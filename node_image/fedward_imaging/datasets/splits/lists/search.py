@@ -13,21 +13,18 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 
+from fedward_imaging.datasets import split_names
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import LISTED_FORMATS
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, Description
-from fedward_imaging.datasets.splits.lists import wording
+from fedward_imaging.datasets.documents import TEXT_ENDINGS, format_of, title_of
+from fedward_imaging.datasets.split_names import split_named, split_within
 from fedward_imaging.datasets.splits.lists.contents import (
-    TEXT_ENDINGS,
     UnreadableError,
-    format_of,
     read_plain_text,
-    title_of,
 )
 from fedward_imaging.datasets.splits.lists.listings import LEFT_OUT, Listing, read_listings
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, Found
-from fedward_imaging.datasets.splits.lists.wording import NOT_TEST
-from fedward_imaging.datasets.splits.split_names import split_named, split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table import is_named_labels
 from fedward_imaging.datasets.words import relative_path
@@ -41,7 +38,7 @@ HELD_OUT = (Split.VALIDATION, Split.TEST)
 WHOLE_TABLE = "meta.csv"
 """TotalSegmentator's table. Unlike other tables, it leaves out the cases for which it has no row."""
 
-_PRECEDENCE = (Split.VALIDATION, Split.TEST, LEFT_OUT, Split.TRAINING, NOT_TEST)
+_PRECEDENCE = (Split.VALIDATION, Split.TEST, LEFT_OUT, Split.TRAINING, Split.UNDECIDED)
 """The order in which the lists of one source count. A case that helps to choose the model is no test case."""
 
 
@@ -142,16 +139,16 @@ class _Search:
         try:
             listings = read_listings(path, self._name(path), self._column)
         except UnreadableError:
-            return [], wording.mentions_split(title) or wording.plain_split_of(title) in HELD_OUT
+            return [], split_names.mentions_split(title) or split_names.plain_split_of(title) in HELD_OUT
         if listings:
             return listings, False
-        return [], wording.mentions_split(title) and wording.is_plain(title)
+        return [], split_names.mentions_split(title) and split_names.is_plain(title)
 
     def _unreadable(self, path: Path) -> Source:
         title = title_of(path)
-        absent = {title: wording.split_of(title) or LEFT_OUT}
+        absent = {title: split_names.split_of(title) or LEFT_OUT}
         source = Source(path.name, (path,), is_own=self._is_own(path), absent=absent, doubt=Doubt.UNREADABLE)
-        if not wording.is_plain(title):
+        if not split_names.is_plain(title):
             return source
         return replace(source, is_plain=True, unplaced=self._mentioned(source, ()))
 
@@ -206,7 +203,7 @@ class _Search:
         if source.is_complete:
             # It would leave most cases out.
             return True
-        return not wording.is_place_of_lists(Path(relative_path(self._root, home)).parts)
+        return not split_names.is_place_of_lists(Path(relative_path(self._root, home)).parts)
 
     def _has_cases(self, folder: Path) -> bool:
         return any(folder in path.parents for case in self._folder.cases for path in case.image_files)
@@ -244,7 +241,7 @@ class _Search:
     def _is_ambiguous(self, source: Source, listings: Sequence[Listing]) -> bool:
         """Return whether a source may rather call most scans "valid", or give a few counts or codes."""
         if self._are_most(source.splits):
-            if source.cases_in(Split.TRAINING, NOT_TEST):
+            if source.cases_in(Split.TRAINING, Split.UNDECIDED):
                 return False
             return self._are_most(source.cases_in(Split.VALIDATION))
         if not source.has_only_numbers:
@@ -267,12 +264,12 @@ class _Search:
     def _name(self, path: Path) -> Path:
         """Return the path that names a file's split: lists/test/ids.txt counts as lists/test_ids."""
         name = Path(relative_path(self._root, path)).with_name(title_of(path))
-        if wording.split_of(name.name):
+        if split_names.split_of(name.name):
             # The file's own name takes precedence over its folder's.
             return name
         if not split_named(name.parent.name):
             return name
-        if re.search(r"\d", name.name) and not wording.is_plain(name.name):
+        if re.search(r"\d", name.name) and not split_names.is_plain(name.name):
             # A file such as test/case_7.txt describes one case.
             return name
         if self._has_scans(path.parent) and not is_named_labels(path):
@@ -327,7 +324,7 @@ class _Search:
         contradicted = set()
         for position, own in named.items():
             splits[position] = min(own, key=_PRECEDENCE.index)
-            if len(own - {NOT_TEST}) > 1:
+            if len(own - {Split.UNDECIDED}) > 1:
                 contradicted.add(position)
         if self._counts_rows(first, names, absent):
             splits = {}
@@ -388,7 +385,7 @@ class _Search:
     def _with_training(self, source: Source, listings: Sequence[Listing]) -> Source:
         """Record who trains: only the cases that a source lists for that, or all that it does not hold out."""
         if self._trains_on_validation(source, listings):
-            training = dict.fromkeys(source.cases_in(Split.VALIDATION), NOT_TEST)
+            training = dict.fromkeys(source.cases_in(Split.VALIDATION), Split.UNDECIDED)
             source = replace(source, splits={**source.splits, **training})
         if self._lists_training(source, listings):
             source = replace(source, is_complete=True)
@@ -417,7 +414,7 @@ class _Search:
             return False
         if source.is_own and Split.TRAINING in _stated_splits(listings):
             return True
-        if not source.cases_in(Split.TRAINING, NOT_TEST):
+        if not source.cases_in(Split.TRAINING, Split.UNDECIDED):
             return False
         if source.is_own or source.cases_in(*HELD_OUT):
             return True
@@ -431,7 +428,7 @@ class _Search:
 
     def _unplaced(self, source: Source, listings: Sequence[Listing]) -> dict[str, Found]:
         """Search a source's whole text for further cases, so that no misread list goes unnoticed."""
-        if source.cases_in(Split.TRAINING, NOT_TEST):
+        if source.cases_in(Split.TRAINING, Split.UNDECIDED):
             # It says who trains, so an overlooked name is not among them.
             return {}
         if source.column is not None or source.paths[0].name == DESCRIPTION:
@@ -485,7 +482,7 @@ def _has_both_sides(source: Source, listings: Sequence[Listing]) -> bool:
     stated = _stated_splits(listings)
     if stated.isdisjoint(HELD_OUT):
         return False
-    return Split.TRAINING in stated or bool(source.cases_in(NOT_TEST))
+    return Split.TRAINING in stated or bool(source.cases_in(Split.UNDECIDED))
 
 
 def _doubt_without_cases(source: Source, listings: Sequence[Listing]) -> Doubt | None:

@@ -1,22 +1,27 @@
-"""Interpret the words in the name of a list, in a key, in a heading or in a cell."""
+"""Recognise the names that folders, files, keys and cells give the training, validation and test splits."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
-from fedward_imaging.datasets.splits.split_names import split_named, split_of_text, split_within
-from fedward_imaging.datasets.words import Words, folder_words
+from fedward_imaging.datasets.words import Words, folder_words, pieces_of
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.splits import Split
 
-NOT_TEST = "training or validation"
-"""The split of a list such as trainval.txt, which another list may divide further."""
+OF_IMAGES = re.compile(r"(images?|imgs?|scans?|pictures?|volumes?|data|dataset)(tr|ts|va)?", re.IGNORECASE)
 
+_SPLIT_NAMES = {
+    Split.TRAINING: re.compile("train(ing)?(set)?"),
+    Split.VALIDATION: re.compile("val(id(ate|ating|ation)?)?(set)?"),
+    Split.TEST: re.compile("test(ing)?(set)?"),
+}
+_SHORT_SPLITS = {"tr": Split.TRAINING, "va": Split.VALIDATION, "ts": Split.TEST}
 _SYNONYMS = {
     **dict.fromkeys(("holdout", "heldout"), Split.TEST),
     **dict.fromkeys(("dev", "eval", "evaluation", "tune", "tuning"), Split.VALIDATION),
-    "development": NOT_TEST,
+    "development": Split.UNDECIDED,
 }
 _GLUED = re.compile(
     r"\b(train|val|test|holdout)(?=(val(id)?|test|list|ids|cases|patients|files|images|data|set|split)+\b)"
@@ -34,6 +39,39 @@ _OF_EXPERIMENTS = re.compile(r"(run|exp|experiment|debug|old|backup|bak|te?mp|sc
 _OUTPUT = re.compile(r"(result|score|log|error|output)s?")
 
 
+def split_named(name: str) -> Split | None:
+    """Return the split that a cell or a folder is named after, such as "Train" or "val"."""
+    return next((split for split, pattern in _SPLIT_NAMES.items() if pattern.fullmatch(caseless(name))), None)
+
+
+@lru_cache(maxsize=4096)
+def split_within(name: str) -> Split | None:
+    """Return the split that one word of a name stands for, as in train_images or "Test Set"."""
+    words = [piece for word in folder_words(name) for piece in pieces_of(word)]
+    splits = set(filter(None, map(split_named, words)))
+    if len(words) == 2 and words[0] == "images":  # nnU-Net's imagesTr
+        splits |= {split for short, split in _SHORT_SPLITS.items() if words[1] == short}
+    return splits.pop() if len(splits) == 1 else None
+
+
+def folder_split(folders: Sequence[str]) -> Split | None:
+    """Return the split of the innermost folder that is named after one."""
+    return next(filter(None, map(split_within, reversed(folders))), None)
+
+
+@lru_cache(maxsize=4096)
+def is_container(name: str) -> bool:
+    """Return whether a folder has a generic name for images or a split, such as images or train_images."""
+    words = folder_words(name)
+    is_plain = all(split_named(word) or OF_IMAGES.fullmatch(word) or word == "set" for word in words)
+    return bool(split_named(name) or OF_IMAGES.fullmatch(name) or (len(words) > 1 and is_plain))
+
+
+def split_of_text(text: str) -> Split | None:
+    """Return the split that a text names, accepting also short forms such as nnU-Net's Tr and Ts."""
+    return split_named(text) or split_within(text) or _SHORT_SPLITS.get(caseless(text))
+
+
 @lru_cache(maxsize=4096)
 def _words(text: str) -> Words:
     letters = re.sub(r"\d+", " ", " ".join(folder_words(text)))
@@ -41,18 +79,21 @@ def _words(text: str) -> Words:
 
 
 @lru_cache(maxsize=4096)
-def _split_of_word(word: str) -> str | None:
+def _split_of_word(word: str) -> Split | None:
     return split_named(word) or _SYNONYMS.get(word)
 
 
 @lru_cache(maxsize=4096)
-def split_of(text: str) -> str | None:
-    """Return the split that a text such as "test_ids" stands for; None if it names none, or test beside another."""
+def split_of(text: str) -> Split | None:
+    """Return the split that a text such as "test_ids" stands for; None if it names none, or test beside another.
+
+    "trainval" and "development" give UNDECIDED, because another list or a job's draw still divides their cases.
+    """
     words = _words(text)
-    splits: set[str] = set(filter(None, map(split_named, words)))
+    splits = set(filter(None, map(split_named, words)))
     splits = splits or set(filter(None, map(_split_of_word, words)))
     if splits == {Split.TRAINING, Split.VALIDATION}:
-        return NOT_TEST
+        return Split.UNDECIDED
     if splits == {Split.VALIDATION} and "external" in words:  # the clinical term for the untouched test
         return Split.TEST
     return splits.pop() if len(splits) == 1 else None
@@ -66,10 +107,10 @@ def cohort_split(split: Split | None, names: Iterable[str]) -> Split | None:
     return Split.TEST if is_external else split
 
 
-def split_of_cell(cell: str) -> str | None:
+def split_of_cell(cell: str) -> Split | None:
     """Return the split that a cell stands for in a column of splits, where even "Tr" is clear."""
     split = None if re.search(r"\.[A-Za-z]", cell) else split_of(cell) or split_of_text(cell)
-    return Split.TRAINING if split == NOT_TEST else split
+    return Split.TRAINING if split == Split.UNDECIDED else split
 
 
 def is_plain(text: str) -> bool:
@@ -77,7 +118,7 @@ def is_plain(text: str) -> bool:
     return all(_split_of_word(word) or _FILLER.fullmatch(word) for word in _words(text))
 
 
-def plain_split_of(text: str) -> str | None:
+def plain_split_of(text: str) -> Split | None:
     """Return the split of a text that can mean nothing else."""
     return split_of(text) if is_plain(text) else None
 
