@@ -86,7 +86,7 @@ REFUSED = {
     ("lightning", "private"): "remove it from the job, or write the loop yourself",
     ("lightning", "fedprox"): "remove it from the job, or write the loop yourself",
     ("bundle", "private"): "use model.network or model.script",
-    ("bundle", "renumbered"): "Give each label the same value in the masks of all sites",
+    ("bundle", "renumbered"): "give each label the same value in the masks of all sites",
     ("bundle", "compared"): "test it with evaluation.externalSites instead",
     ("private", "extended"): "train again with another --out",
 }
