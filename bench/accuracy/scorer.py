@@ -21,14 +21,13 @@ def dice_by_patient(data: Path, predictions: Path, prefix: str = "") -> dict[str
     """Return each patient's mean Dice over cases and labels. A prediction has the prefix and its mask's name."""
     dataset = open_dataset(data, Selection.for_check())
     scores: dict[str, list[float]] = defaultdict(list)
-    for each in dataset.declared():
-        case = each.case
-        if each.exclusion:
+    for case in dataset.declared():
+        if case.exclusion:
             continue
         predicted = read(predictions / f"{prefix}{case.label.path.name if case.label else f'{case.name}.nii.gz'}")
         for label, value in dataset.folder.label_values.items():
             drawn = read((case.label or case.masks[label]).path)
             truth = drawn == value if case.label and len(dataset.folder.label_values) > 1 else drawn > 0
             if size := np.sum(truth) + np.sum(predicted == value):
-                scores[each.patient].append(2 * np.sum(truth & (predicted == value)) / size)
+                scores[case.patient].append(2 * np.sum(truth & (predicted == value)) / size)
     return {patient: float(np.mean(values)) for patient, values in scores.items()}

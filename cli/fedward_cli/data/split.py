@@ -296,7 +296,7 @@ def _check_folders(source: Path, out: Path) -> None:
 
 def _used_cases(source: Path, checked: CheckedDataset[None]) -> list[Case]:
     """Return the cases that a job would use, with their patient, and their split if the dataset declares it."""
-    drawn = {each.case.files for each in checked.dataset.declared() if each.split is Split.UNDECIDED}
+    drawn = {row.files for row in checked.dataset.declared() if row.split is Split.UNDECIDED}
     drawn -= {
         each.case.files for each in checked.used if each.split == Split.TEST
     }  # a copy of a test case stands for it

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from fedward_cli.data.distribution import Column
 from fedward_imaging.datasets.case_table import Unused
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.opening import CheckedDataset, Exclusion, open_dataset
+from fedward_imaging.datasets.cases import Case, Exclusion
+from fedward_imaging.datasets.opening import CheckedDataset, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason
@@ -22,14 +22,15 @@ def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[C
     folder = checked.dataset.folder
     # At a site, which would not get the mask that is lost or misnamed, such a scan could count as healthy.
     may_have_lost_masks = folder.description.missing_is_empty or bool(folder.stray_masks)
+    doubtful = checked.dataset.may_have_opted_out()
     scans = []
-    for declared, placed in zip(checked.dataset.declared(), checked.cases, strict=False):
+    for declared, placed in zip(checked.dataset.declared(), checked.cases, strict=True):
         problem = placed.checked.problem
         lacks_mask = declared.exclusion is None and problem is not None and problem.reason is Reason.LABEL_MISSING
         if not (declared.exclusion is Exclusion.NO_CLASS or (lacks_mask and not may_have_lost_masks)):
             continue
-        if declared.case.images and not declared.may_have_opted_out and declared.split is not Split.UNUSED:
-            scans.append(replace(declared.case, patient=placed.patient, split=declared.split))
+        if declared.images and declared.name not in doubtful and declared.split is not Split.UNUSED:
+            scans.append(replace(placed.case, patient=placed.patient, split=declared.split))
     if not may_have_lost_masks and Unused.NO_MASK in folder.unused.values():
         scans += _outside_the_cases(source, checked)
     if any(placed.split == Split.TEST for placed in checked.used):
@@ -45,15 +46,13 @@ def _outside_the_cases(source: Path, checked: CheckedDataset[None]) -> Iterator[
     scans = open_dataset(source, Selection.for_check(data)).declared()
     patient_of_file = {placed.case.image_files: placed.patient for placed in checked.cases}
     known = {
-        scan.patient: patient_of_file[scan.case.image_files]
-        for scan in scans
-        if scan.case.image_files in patient_of_file
+        scan.patient_or_name: patient_of_file[scan.image_files] for scan in scans if scan.image_files in patient_of_file
     }
     for scan in scans:
-        lacks_mask = all(dataset.folder.unused.get(path) is Unused.NO_MASK for path in scan.case.image_files)
-        if scan.case.images and lacks_mask and scan.exclusion is None and scan.split is not Split.UNUSED:
-            patient = known.get(scan.patient, scan.patient)
-            yield replace(scan.case, patient=patient, split=scan.split, needs_no_label=False)
+        lacks_mask = all(dataset.folder.unused.get(path) is Unused.NO_MASK for path in scan.image_files)
+        if scan.images and lacks_mask and scan.exclusion is None and scan.split is not Split.UNUSED:
+            patient = known.get(scan.patient_or_name, scan.patient_or_name)
+            yield replace(scan, patient=patient, needs_no_label=False)
 
 
 def deal_unlabelled_scans(
@@ -74,17 +73,17 @@ def deal_unlabelled_scans(
     site_of_value = {values[case.name]: name for name in sites for case in sites[name] if case.name in values}
     # A patient with a declared test scan must not be dealt to a site by another scan.
     for scan in sorted(scans, key=lambda scan: scan.split != Split.TEST):
-        if scan.patient in places:
+        if scan.patient_or_name in places:
             continue
-        generator = random.Random(f"{seed} {scan.patient}")  # noqa: S311 - it protects nothing
+        generator = random.Random(f"{seed} {scan.patient_or_name}")  # noqa: S311 - it protects nothing
         if Split.TEST in groups and (scan.split == Split.TEST or generator.random() < test):
-            places[scan.patient] = Split.TEST
+            places[scan.patient_or_name] = Split.TEST
         elif by is None:
-            (places[scan.patient],) = generator.choices(list(sites), [len(cases) for cases in sites.values()])
+            (places[scan.patient_or_name],) = generator.choices(list(sites), [len(cases) for cases in sites.values()])
         elif values.get(scan.name) in site_of_value:
-            places[scan.patient] = site_of_value[values[scan.name]]
+            places[scan.patient_or_name] = site_of_value[values[scan.name]]
     dealt: dict[str, list[Case]] = {name: [] for name in groups}
     for scan in scans:
-        if place := places.get(scan.patient):
+        if place := places.get(scan.patient_or_name):
             dealt[place].append(replace(scan, split=Split.UNDECIDED) if place == Split.TEST else scan)
     return dealt

@@ -80,7 +80,7 @@ def _read(site: RunSite, members: Sequence[Member]) -> dict[Member, bytes]:
     if dataset is None:
         return {}
     key = key_file(site.run).read_bytes()
-    allowed = [each.case for each in dataset.declared() if each.exclusion is None]
+    allowed = [row for row in dataset.declared() if row.exclusion is None]
     cases = tuple(case for case in allowed if pseudonym(key, case.name) in wanted)
     read = case_reader(dataset.channels, reading_threads())
 

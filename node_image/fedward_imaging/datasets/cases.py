@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
@@ -27,6 +28,16 @@ PAIRS_FORMAT = "pairs"
 """The name of the format for pairs of scans and masks in no standard layout."""
 
 T = TypeVar("T")
+
+
+class Exclusion(StrEnum):
+    """Why a case is never used, such as an opt-out. If several reasons hold, the one listed first here is given."""
+
+    OPTED_OUT = "its patient has opted out, or may be meant by an unclear opt-out"
+    SET_ASIDE = "it is set aside"
+    NO_CLASS = "it has no class"
+    TEST_SCAN = "it is listed as a test scan whose labels are not read"
+    NO_PATIENT = "its patient is unknown, and may have opted out or be held out"
 
 
 class Legend(NamedTuple):
@@ -110,6 +121,7 @@ class Case:
         masks: instead of a label map, a file for each label.
         patient: the patient's name, if the dataset declares it.
         split: the split that the dataset declares.
+        exclusion: why the case is never used. Only `Dataset.declared` knows this.
         fault: the arguments of the `RefusedError` that says why the files do not make a case.
         classes: the case's class for each target where the class is known.
         lines: the line numbers of the case's rows in the table of labels.
@@ -135,6 +147,7 @@ class Case:
     masks: Mapping[str, Volume] = field(default_factory=dict)
     patient: str | None = None
     split: Split = Split.UNDECIDED
+    exclusion: Exclusion | None = field(default=None, kw_only=True)
     fault: tuple[Reason, str] | tuple[Reason, str, str] | None = None
     classes: Mapping[str, str] = field(default_factory=dict)
     lines: tuple[int, ...] = ()
@@ -152,6 +165,11 @@ class Case:
     lesion: LesionLabels | None = None
     needs_no_label: bool = False
     checked_name: str | None = field(default=None, compare=False)
+
+    @property
+    def patient_or_name(self) -> str:
+        """The name under which the case counts as a patient. Without a declared patient, that is its own."""
+        return self.patient or self.name
 
     @property
     def is_labelled(self) -> bool:

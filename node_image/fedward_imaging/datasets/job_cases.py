@@ -148,7 +148,7 @@ def count_differences(checked: CheckedDataset[T], key: bytes, cohort: Cohort) ->
 
 
 def _candidates(checked: CheckedDataset[T]) -> list[Candidate]:
-    declared = checked.dataset.declared()[: len(checked.cases)]
+    declared = checked.dataset.declared()
     candidates = [
         checked_candidate(each.checked, each.patient, each.split, is_listed_for_test=own.split == Split.TEST)
         for each, own in zip(checked.cases, declared, strict=True)

@@ -188,7 +188,7 @@ def _with_undrawn(folder: CaseTable, undrawn: Sequence[str]) -> dict[str, object
 
 
 def _classes(dataset: Dataset, target: str, classes: Sequence[str]) -> Iterator[Mismatch]:
-    cases = [each.case for each in dataset.declared() if each.exclusion is None]
+    cases = [row for row in dataset.declared() if row.exclusion is None]
     own = sorted({case.classes[target] for case in cases if target in case.classes})
     spare = [name for name in own if class_name(name) not in map(class_name, classes)]
     if not (classes and spare):

@@ -14,20 +14,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case, T
+from fedward_imaging.datasets.cases import Case, Exclusion, T
 from fedward_imaging.datasets.common_grid import declared_grid_channel
 from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import invalid
 from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
 from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.opened import (
-    CheckedDataset,
-    Dataset,
-    DeclaredCase,
-    Exclusion,
-    Reader,
-    find_folder,
-)
+from fedward_imaging.datasets.opened import CheckedDataset, Dataset, Reader, find_folder
 from fedward_imaging.datasets.pooled import open_pool
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.snapshot import Snapshot
@@ -48,8 +41,6 @@ from fedward_protocol.tasks import task_of_job
 __all__ = [
     "CheckedDataset",
     "Dataset",
-    "DeclaredCase",
-    "Exclusion",
     "Reader",
     "declared_grid_channel",
     "has_no_labels",
@@ -113,11 +104,10 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
 def notices_for_program(dataset: Dataset) -> list[SiteFinding]:
     """Return the warnings about the declarations that are not read, and about the scans that their gaps leave out."""
     notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
-    declared = dataset.declared()
     if dataset.selection.data.is_unlabelled:
-        left_out = [each.case.name for each in declared if each.exclusion is Exclusion.NO_PATIENT]
+        left_out = [row.name for row in dataset.declared() if row.exclusion is Exclusion.NO_PATIENT]
     else:
-        left_out = [each.case.name for each in declared if each.may_have_opted_out]
+        left_out = sorted(dataset.may_have_opted_out())
     return with_left_out_notice(notices, left_out)
 
 

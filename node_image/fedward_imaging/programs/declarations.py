@@ -16,13 +16,12 @@ from pathlib import Path
 
 from fedward.declarations import Declarations, Declared
 from fedward_imaging.cpu import reading_threads
+from fedward_imaging.datasets.cases import Case, Exclusion
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.opening import (
     CheckedDataset,
     Dataset,
-    DeclaredCase,
-    Exclusion,
     Reader,
     notices_for_program,
     open_dataset,
@@ -80,12 +79,13 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
     lots = _lots(checked) if checked else dataset.suspected_lots()
     copies = checked.copies_of_held_out if checked else frozenset()
     cases = []
-    for found in dataset.declared():
-        classes = frozenset(() if is_private else found.case.classes.items())
-        case = replace(_declared(found, data), drawn_with=lots.get(found.patient), classes=classes)
+    doubtful = dataset.may_have_opted_out()
+    for found in [*dataset.declared(), *dataset.declared_test_scans()]:
+        classes = frozenset(() if is_private else found.classes.items())
+        case = replace(_declared(found, data), drawn_with=lots.get(found.patient_or_name), classes=classes)
         if case.name in copies:
             case = replace(case, split=Split.UNUSED)
-        cases.append(replace(case, refusal=refusals.get(found.case.name)))
+        cases.append(replace(case, refusal=refusals.get(found.name), may_have_opted_out=found.name in doubtful))
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
 
@@ -109,8 +109,8 @@ def _checked(dataset: Dataset) -> CheckedDataset[None] | None:
 def _lots(checked: CheckedDataset[None]) -> dict[str, str]:
     """Return the lot of each declared patient who is drawn together with others."""
     # Exact copies have become one patient, and the program uses both.
-    pairs = zip(checked.dataset.declared(), checked.cases, strict=False)
-    lots = {own.patient: checked.drawn_with.get(placed.patient, placed.patient) for own, placed in pairs}
+    pairs = zip(checked.dataset.declared(), checked.cases, strict=True)
+    lots = {own.patient_or_name: checked.drawn_with.get(placed.patient, placed.patient) for own, placed in pairs}
     sizes = Counter(lots.values())
     return {patient: lot for patient, lot in lots.items() if sizes[lot] > 1}
 
@@ -176,22 +176,20 @@ def _is_foreign_split(file: Path) -> bool:
     return not isinstance(names, list) or any(isinstance(each, dict | list) for each in names)
 
 
-def _declared(found: DeclaredCase, data: Data) -> Declared:
-    case = found.case
+def _declared(case: Case, data: Data) -> Declared:
     exclusions = [Exclusion.OPTED_OUT, Exclusion.SET_ASIDE]
     if data.is_unlabelled:
         exclusions.append(Exclusion.NO_PATIENT)
-    is_unlabelled_test = found.exclusion is Exclusion.TEST_SCAN  # as in the Decathlon; nothing can be learnt from it
+    is_unlabelled_test = case.exclusion is Exclusion.TEST_SCAN  # as in the Decathlon; nothing can be learnt from it
     return Declared(
         name=case.name,
-        patient=found.patient,
-        has_patient=bool(case.patient) or caseless(found.patient) != caseless(case.name),
-        split=found.split,
-        is_excluded=found.exclusion in exclusions,
-        may_have_opted_out=found.may_have_opted_out,
-        is_held_out=found.exclusion is Exclusion.SET_ASIDE
-        or (found.split in (Split.TEST, Split.UNUSED) and not is_unlabelled_test),
+        patient=case.patient_or_name,
+        has_patient=bool(case.declared_patient) or caseless(case.patient_or_name) != caseless(case.name),
+        split=case.split,
+        is_excluded=case.exclusion in exclusions,
+        is_held_out=case.exclusion is Exclusion.SET_ASIDE
+        or (case.split in (Split.TEST, Split.UNUSED) and not is_unlabelled_test),
         files=case.files,
-        aliases=tuple(filter(None, (case.patient, case.table_patient, *case.aliases))),
+        aliases=tuple(filter(None, (case.table_patient, *case.aliases))),
         scans=case.image_files,
     )

@@ -30,7 +30,7 @@ def has_no_findings(root: Path, data: Data, min_cases: int) -> bool:
         return False  # only the program may know the layout
     if not usable or is_small_group(len({declared.patient for declared in usable}), min_cases):
         return False
-    return have_no_findings(((dataset.folder, declared.case) for declared in usable), data)
+    return have_no_findings(((dataset.folder, declared) for declared in usable), data)
 
 
 def _may_have_finding(folder: CaseTable, case: Case, data: Data) -> bool:

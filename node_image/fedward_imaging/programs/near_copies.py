@@ -20,7 +20,7 @@ def search_folder(root: Path, data: Data, threads: int) -> NearCopies:
     with suppress(RefusedError):  # the trainer reports whatever concerns the program
         if dataset := open_if_known(root, data.with_known_format()):
             checked = dataset.check(case_reader(dataset.channels, threads))
-            declared = [each.patient for each in dataset.declared()[: len(checked.cases)]]
+            declared = [row.patient_or_name for row in dataset.declared()]
             if declared == [each.patient for each in checked.cases]:
                 return checked.near_copies
             signatures = [each.checked.signature for each in checked.cases]

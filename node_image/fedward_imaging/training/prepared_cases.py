@@ -169,7 +169,7 @@ class PreparedCases(Generic[T]):
         def read(folder: CaseTable) -> list[Checked[T]]:
             if check_folder:
                 check_folder(folder)
-            entries.extend(self._enter(folder, preview_splits(dataset.assume_usable())))
+            entries.extend(self._enter(folder, preview_splits(dataset.draw_unread())))
             if self._plan.rounds.count:
                 self._warn_of_shortage(entries)
             return self._check_all(folder, entries, threads)

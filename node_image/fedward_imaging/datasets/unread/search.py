@@ -87,6 +87,11 @@ def find_unread(folder: CaseTable, cases: Sequence[Case], excluded: Collection[s
             yield Unread(relative_path(root, suspect.path), suspect.kind, used)
 
 
+def has_suspects(snapshot: Snapshot) -> bool:
+    """Return whether any file but the followed dataset.json is named like a declaration."""
+    return any(each.path != snapshot.description.path for each in _suspects(snapshot.root, snapshot.files))
+
+
 def misnamed_description(snapshot: Snapshot) -> Unread | None:
     """Return a file such as export/dataset.json.txt, if the dataset has no dataset.json."""
     root = snapshot.root

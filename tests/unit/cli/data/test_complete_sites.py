@@ -59,7 +59,7 @@ def test_scans_without_a_mask_follow_their_patient_unless_that_has_opted_out(tmp
         assert {row["patient"] for row in rows_in(part.folder / "clinical.csv")} == own
         declare(part.folder, missingMasks="empty")
         declared = open_dataset(part.folder, Selection.for_check()).declared()
-        assert {each.case.name: each.patient for each in declared} == {name: name[:3] for name in scans_in(part.folder)}
+        assert {each.name: each.patient for each in declared} == {name: name[:3] for name in scans_in(part.folder)}
         groups = read_subgroups(part.folder, Data(dataset="site"), {"sex": ["female"]}).of_cases["sex"]
         assert groups.keys() == scans_in(part.folder)
 

@@ -235,7 +235,7 @@ def test_an_opt_out_opens_only_files_of_the_same_size(tmp_path):
     open_dataset(root, Selection())
     (root / "opt-out.txt").write_text("P1\n")
     with opened_pictures() as opened:
-        excluded = {each.case.name for each in open_dataset(root, Selection()).declared() if each.exclusion}
+        excluded = {each.name for each in open_dataset(root, Selection()).declared() if each.exclusion}
     assert opened == excluded == {"c1", "c7"}
 
 

@@ -216,7 +216,7 @@ def selection(layout, **fields):
 def placed(dataset):
     if unread := next(dataset.unread_declarations(), None):
         raise unread.error()
-    return {each.case.name: (each.patient, each.split, each.case.classes) for each in dataset.assume_usable().used}
+    return {each.case.name: (each.patient, each.split, each.case.classes) for each in dataset.draw_unread().used}
 
 
 def built_in_task(root, layout):

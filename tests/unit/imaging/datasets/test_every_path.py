@@ -15,8 +15,8 @@ from typer.testing import CliRunner
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset
 from fedward_cli.main import app
+from fedward_imaging.datasets.cases import Exclusion
 from fedward_imaging.datasets.inspection import inspect
-from fedward_imaging.datasets.opened import Exclusion
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.programs.cases import load_cases
@@ -57,7 +57,7 @@ def by_split(pairs):
 
 def declarations(root):
     declared = open_dataset(root, Selection.for_check()).declared()
-    return by_split((each.case.name, each.split) for each in declared if each.split.is_used and not each.exclusion)
+    return by_split((each.name, each.split) for each in declared if each.split.is_used and not each.exclusion)
 
 
 def data_check(root):
@@ -217,7 +217,7 @@ def test_the_cases_that_are_left_out_are_counted_only_for_enough_patients(root, 
 def test_each_excluded_case_has_its_reason(root):
     declared = open_dataset(root, Selection.for_check()).declared()
 
-    reasons = {each.case.name: each.exclusion for each in declared if each.exclusion}
+    reasons = {each.name: each.exclusion for each in declared if each.exclusion}
 
     assert reasons == dict.fromkeys(OPTED_OUT, Exclusion.OPTED_OUT) | {SET_ASIDE: Exclusion.SET_ASIDE}
 

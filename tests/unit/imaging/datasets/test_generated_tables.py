@@ -62,8 +62,8 @@ def study(root, *, has_masks=False):
 def cases(root, *, has_masks=False):
     """Return the patient, the split and any class of each case that may be used."""
     selection = Selection(task=SEGMENTATION) if has_masks else Selection(targets={"diagnosis": ()})
-    used = [each for each in open_dataset(root, selection).declared() if each.case.images and not each.exclusion]
-    return {each.case.name: (each.patient, each.split, *each.case.classes.values()) for each in used}
+    used = [each for each in open_dataset(root, selection).declared() if each.images and not each.exclusion]
+    return {each.name: (each.patient, each.split, *each.classes.values()) for each in used}
 
 
 def as_text(rows, **dialect):

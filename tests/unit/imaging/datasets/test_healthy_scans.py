@@ -16,7 +16,7 @@ HEALTHY = range(14, 18)
 
 
 def healthy(root):
-    return {each.case.name for each in open_dataset(root, Selection.for_check()).declared() if each.case.is_blank}
+    return {each.name for each in open_dataset(root, Selection.for_check()).declared() if each.is_blank}
 
 
 @pytest.mark.parametrize(

@@ -66,7 +66,7 @@ def test_a_diagnosis_moves_a_whole_group_or_nobody_and_in_a_private_job_nobody(t
     tests = set()
     for malignant in range(2, 22, 3):
         root = classified_sites.site(tmp_path / "site", diagnosis="m" * malignant + "b" * (40 - malignant))
-        used = open_dataset(root, selection).assume_usable().used
+        used = open_dataset(root, selection).draw_unread().used
         tests.add(frozenset(each.patient for each in used if each.split == "test"))
     assert sorted(map(len, tests)) == sorted(expected)
 
