@@ -22,13 +22,13 @@ from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.job_columns import read_column
 from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, Reader, open_dataset, recorded_reader
 from fedward_imaging.datasets.patient_patterns import find_patient
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.scan_rows import find_scan_rows
-from fedward_imaging.datasets.tables.subgroups import column_values
 from fedward_imaging.progress import phase
 from fedward_imaging.survey.classes import classes_beside
 from fedward_imaging.survey.site import problems_of
@@ -153,7 +153,8 @@ def split_dataset(
         original = read_source(source, folder, classes)
         unlabelled = find_unlabelled_scans(source, checked)
         copied_tables = {*folder.case_tables, *(classes.tables if classes else ())}
-        tables, faults = find_scan_rows(source, [*folder.cases, *unlabelled], data, copied_tables)
+        scans = [*(replace(each.case, patient=each.patient) for each in dataset.declared()), *unlabelled]
+        tables, faults = find_scan_rows(folder.snapshot, scans, copied_tables)
     except RefusedError as refused:
         raise InputError(f"{source}: {explain(refused)}") from None
     if classes and not folder.targets:
@@ -231,7 +232,7 @@ def _column(folder: CaseTable, data: Data, by: str | None, targets: Sequence[str
         by = targets[0]
     if target := next((name for name in folder.targets if _is_same(name, by)), None):
         return _target_column(folder, target)
-    values = column_values(folder, data, by)
+    values, _ = read_column(folder, data, by)
     if not values:
         raise InputError(f'--by {by}: no table of the dataset has values in such a column; add "{by}" to labels.csv')
     spellings = {class_name(value): value for value in sorted(values.values(), reverse=True)}

@@ -53,6 +53,29 @@ class Suspicion:
 
 
 @dataclass(frozen=True, slots=True)
+class TableUse:
+    """Which of a dataset's tables were read, and for what.
+
+    Attributes:
+        read: the tables whose rows describe the cases.
+        main: the path of the first of them; None if they only add patients to folders of classes.
+        is_chosen: the table of classes was chosen by dataset.json or by its file name, and not by its content.
+        columns: the names of the main table's columns by their use, for `data check` to show.
+        listed_in: for each target that comes from a column with several findings in a cell, that column's name.
+        of_patients: the further tables whose patients the split keeps together.
+        patients_fault: why a table that would have given the cases their patients cannot be used.
+    """
+
+    read: tuple[Table, ...] = ()
+    main: Path | None = None
+    is_chosen: bool = False
+    columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    listed_in: Mapping[str, str] = field(default_factory=dict)
+    of_patients: tuple[Path, ...] = ()
+    patients_fault: RefusedError | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
 class Origin:
     """Where a case of a pool comes from.
 

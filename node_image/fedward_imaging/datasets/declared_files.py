@@ -33,9 +33,8 @@ from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import is_plain, mentions_split, split_of
 from fedward_imaging.datasets.splits.lists.contents import find_damage
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import read_label_table
 from fedward_imaging.datasets.tables.table import TableError, first_cells, is_table
-from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables
+from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables, table_in
 from fedward_imaging.datasets.tables.workbooks import LargeWorkbookError, WorkbookError, read_sheets
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.words import relative_path
@@ -116,12 +115,12 @@ def read_declared_files(snapshot: Snapshot) -> DeclaredFiles:
         return DeclaredFiles()
     files = [*snapshot.files, *snapshot.lost]
     description, foreign = _read_description(snapshot, files)
-    headings = _read_named_tables(description, files)
+    headings = _read_named_tables(snapshot, description, files)
     found = DeclaredFiles(describes_patients=_describes_patients(description, headings), foreign=foreign)
     if foreign and _relates_scans_to_patients(foreign[0], files):
         found = replace(found, has_unread_patients=True)
     if not description.tables:
-        found = _with_label_tables(found, files, description)
+        found = _with_label_tables(found, snapshot, files, description)
     return _with_unopened_lists(found, snapshot.root, files, description)
 
 
@@ -239,23 +238,25 @@ def _describes_patients(description: Description, headings: Sequence[str]) -> bo
     return "patient" in description.columns or any(has_role(name, PATIENT) for name in headings)
 
 
-def _read_named_tables(description: Description, files: Sequence[Path]) -> list[str]:
+def _read_named_tables(snapshot: Snapshot, description: Description, files: Sequence[Path]) -> list[str]:
     """Return the columns of the tables that dataset.json names. Refuse one that is missing or cannot be parsed."""
     headings: list[str] = []
     names = [description.mask_column or "mask", *description.columns.values()]
     for key, tables in (("labelTable", description.tables), ("caseTable", description.case_tables)):
         for path in declared_tables(files, description, tables, key):
             _check_opens(path, title=f'the "{key}" of {DESCRIPTION}')
-            headings += read_label_table(path, names if key == "caseTable" else names[1:]).columns
+            headings += table_in(snapshot, path, names if key == "caseTable" else names[1:]).columns
     return headings
 
 
-def _with_label_tables(found: DeclaredFiles, files: Sequence[Path], description: Description) -> DeclaredFiles:
+def _with_label_tables(
+    found: DeclaredFiles, snapshot: Snapshot, files: Sequence[Path], description: Description
+) -> DeclaredFiles:
     """Parse the tables that are named like labels.csv. One that evidently declares no patient or split may fail."""
     for path in named_tables(files):
         _check_opens(path)
         try:
-            headings = read_label_table(path, list(description.columns.values())).columns
+            headings = table_in(snapshot, path, list(description.columns.values())).columns
         except TableError as error:
             # A stray quote can hide the header from the parser.
             headings = tuple(dict.fromkeys([*error.columns, *first_cells(path)]))

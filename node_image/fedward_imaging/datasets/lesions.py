@@ -13,7 +13,7 @@ from fedward_imaging.datasets.description import DESCRIPTION, Description, read_
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
 from fedward_imaging.datasets.legend.inference import FOREGROUND
-from fedward_imaging.datasets.legend.resolve import with_legend
+from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import ending_of
@@ -101,7 +101,10 @@ def masks_without_scans(root: Path, masks: Sequence[Case], files: Sequence[Path]
         return folder
     declared = next(filter(is_present, (root / DESCRIPTION, root.parent / DESCRIPTION)), None)
     description = read_description(declared) if declared else Description(root)
-    return with_legend(replace(folder, labels=description.labels), description, files)
+    found = read_legends(description, files, masks, description.labels, PAIRS_FORMAT)
+    return replace(
+        folder, cases=tuple(found.cases), labels=found.labels, named_by=found.named_by, notices=found.findings
+    )
 
 
 def with_masks(cases: Sequence[Case], segmented: CaseTable, lesion: str) -> list[Case]:

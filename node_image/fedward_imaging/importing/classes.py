@@ -24,7 +24,7 @@ from fedward_imaging.datasets.tables.selected_scans import (
     differing_columns,
     quoted,
 )
-from fedward_imaging.datasets.tables.table import Row, Table
+from fedward_imaging.datasets.tables.table import Row, Table, TableFile
 from fedward_imaging.dicom.series import Series
 from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import CASE_NAME
@@ -312,7 +312,7 @@ def read_hospital_table(path: Path, targets: Sequence[str], classes: Wanted | No
         CannotImportError: the table cannot be read or lacks a column; the message gives line and cause.
     """
     try:
-        table = read_label_table(path, targets)
+        table = read_label_table(TableFile(path), targets)
         patient = columns.only_column(table, columns.columns_with(table, PATIENT), "the patient")
         accession = columns.only_column(table, columns.columns_with(table, columns.ACCESSION), "the accession number")
         if patient is None and accession is None:
@@ -374,7 +374,7 @@ def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
     if not is_present(folder / TABLE):
         return {}
     try:
-        table = read_label_table(folder / TABLE, targets)
+        table = read_label_table(TableFile(folder / TABLE), targets)
     except RefusedError as refused:
         raise CannotImportError(f"{folder}: {refused.detail}, or delete the file") from None
     if _CASE not in table.columns:

@@ -14,14 +14,14 @@ from fedward_imaging.datasets.description import (
 )
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.splits.patients import group_cases, with_distinct_patients
-from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
+from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.splits.table_patients import (
     divided_cases,
-    with_table_patients,
     with_warning_of_divided_patients,
 )
-from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks, read_without_labels
+from fedward_imaging.datasets.tables.other_tables import check_patient_column, read_beside_masks, read_without_labels
+from fedward_imaging.datasets.tables.rows import Authority, Rows
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_protocol.reasons import RefusedError
 
@@ -36,9 +36,37 @@ def assign_without_labels(folder: CaseTable) -> CaseTable:
     description = folder.description
     files = folder.snapshot.files
     declared = declared_proposals(folder, description)
-    folder, of_table = read_without_labels(resolve(folder, declared), files, description)
-    check_declared_columns(folder, description)
-    return settle(folder, description, declared + of_table, grouping_folders(folder.root, folder.cases), files)
+    folder = resolve(folder, declared)
+    rows = read_without_labels(folder.snapshot, folder.cases)
+    check_patient_column(rows, description)
+    grouping = grouping_folders(folder.root, folder.cases)
+    return settle(with_rows(folder, rows), description, declared + proposals_of(rows), grouping, files)
+
+
+def with_rows(folder: CaseTable, rows: Rows) -> CaseTable:
+    """Return the dataset with the cases, the tables and the warnings of its rows."""
+    return replace(
+        folder,
+        cases=tuple(rows.cases),
+        targets=tuple(rows.targets),
+        table=rows.tables.main,
+        tables=rows.tables.read,
+        is_table_chosen=rows.tables.is_chosen,
+        columns=rows.tables.columns,
+        findings=rows.tables.listed_in,
+        patient_tables=rows.tables.of_patients,
+        patients_fault=rows.tables.patients_fault,
+        suspicions=folder.suspicions + rows.suspicions,
+        notices=folder.notices + rows.findings,
+    )
+
+
+def proposals_of(rows: Rows) -> list[Proposal]:
+    ranks = {Authority.STUDY: Rank.STUDY, Authority.BESIDE: Rank.FOUND_TABLE, Authority.CLASSES: Rank.LABEL_TABLE}
+    proposals = [Proposal(Topic.PATIENTS, ranks[each.authority], each.source, each.values) for each in rows.patients]
+    if rows.split:
+        proposals.append(Proposal(Topic.SPLIT, Rank.LABEL_TABLE, rows.split.source, rows.split.values))
+    return proposals
 
 
 def _with_patients_and_split(folder: CaseTable, description: Description, files: Sequence[Path]) -> CaseTable:
@@ -46,17 +74,12 @@ def _with_patients_and_split(folder: CaseTable, description: Description, files:
     proposals = declared_proposals(folder, description)
     if folder.format != PAIRS_FORMAT:
         return _with_label_table(folder, description, files, proposals)
-    of_others = description
-    if folder.case_tables:
-        folder = with_table_patients(folder, {case.name: case.patient for case in folder.cases})
-        # Another table may still have the patients that the table of cases lacks.
-        lacks_patients = not any(case.patient for case in folder.cases)
-        columns = {role: name for role, name in description.columns.items() if role == "patient" and lacks_patients}
-        of_others = replace(description, columns=columns)
-    others = [path for path in files if path not in folder.case_tables]
-    folder, of_table = read_beside_masks(resolve(folder, proposals), others, of_others)
-    check_declared_columns(folder, of_others)
-    return settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases), files)
+    folder = resolve(folder, proposals)
+    rows = read_beside_masks(folder.snapshot, folder.cases, folder.case_tables)
+    if not (folder.case_tables and any(case.patient for case in folder.cases)):
+        check_patient_column(rows, description)
+    grouping = grouping_folders(root, folder.cases)
+    return settle(with_rows(folder, rows), description, proposals + proposals_of(rows), grouping, files)
 
 
 def _with_label_table(
@@ -68,24 +91,28 @@ def _with_label_table(
     the patients' names.
     """
     known = resolve(folder, declared)
-    read = known
-    proposals: list[Proposal] = []
+    rows = Rows(known.cases)
     is_chosen = has_table(files) or bool(description.tables)
     has_patient_column = "patient" in description.columns
     if is_chosen and has_patient_column:
-        read, proposals = read_beside_masks(known, files, description)
+        rows = read_beside_masks(known.snapshot, known.cases)
     elif is_chosen or has_patient_column:
         with suppress(RefusedError):  # the table was parsed before, and may be meant only for a classifier
-            read, proposals = read_beside_masks(known, files, description)
+            rows = read_beside_masks(known.snapshot, known.cases)
+    proposals = proposals_of(rows)
     of_table = resolve(known, proposals)
     before, after = (len(set(group_cases(each.cases, None))) for each in (known, of_table))
-    folder = with_table_patients(folder, {case.name: case.table_patient for case in read.cases})
-    folder = replace(folder, suspicions=read.suspicions)
-    if read.patients_fault:
-        folder = replace(folder, notices=read.notices, patients_fault=read.patients_fault)
+    pairs = zip(folder.cases, rows.cases, strict=True)
+    folder = replace(
+        folder,
+        cases=tuple(replace(case, table_patient=read.table_patient) for case, read in pairs),
+        suspicions=folder.suspicions + rows.suspicions,
+        notices=folder.notices + rows.findings,
+        patients_fault=rows.tables.patients_fault,
+    )
     folder = settle(folder, description, declared + proposals if after < before else declared, files=files)
     if Topic.PATIENTS in of_table.sources and not divided_cases(folder.cases):
-        folder = replace(folder, patient_tables=tuple(table.path for table in read.tables))
+        folder = replace(folder, patient_tables=tuple(table.path for table in rows.tables.read))
     names_everyone = Topic.PATIENTS in of_table.sources and all(case.patient for case in of_table.cases)
     if names_everyone and after == len(known.cases):
         return with_distinct_patients(folder, of_table.sources[Topic.PATIENTS])

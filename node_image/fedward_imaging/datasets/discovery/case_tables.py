@@ -14,15 +14,21 @@ from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks
-from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import split_within
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import read_label_table, split_in
+from fedward_imaging.datasets.tables.label_table import split_in
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table
-from fedward_imaging.datasets.tables.table_search import are_splits, declared_tables, readable_tables, table_split
+from fedward_imaging.datasets.tables.table_search import (
+    are_splits,
+    declared_tables,
+    readable_tables,
+    table_in,
+    table_split,
+)
 from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.samples import evenly
 from fedward_protocol.datasets import name_index
@@ -42,9 +48,9 @@ _SAMPLE = 200
 class _Images:
     """Finds the image file that a table's cell names."""
 
-    def __init__(self, base: Path, files: Sequence[Path]) -> None:
+    def __init__(self, base: Path, paths: Sequence[Path]) -> None:
         self.base = base
-        self.paths = image_files(files)
+        self.paths = paths
         self._known = set(self.paths)
         self._index = RowIndex(base, [Case(stem_of(path.name), {IMAGE: Volume(path)}, None) for path in self.paths])
 
@@ -63,7 +69,7 @@ class _Images:
         return found[0] if found else None
 
 
-def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
+def tabled_cases(snapshot: Snapshot) -> CaseList:
     """Return the cases of the tables that dataset.json gives as "caseTable".
 
     Rows with the same image, or with the same "case" if there is a column "channel", make one case.
@@ -71,14 +77,15 @@ def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
     """
-    images = _Images(description.folder, files)
-    paths = declared_tables(files, description, description.case_tables, "caseTable")
+    description = snapshot.description
+    images = _Images(description.folder, snapshot.images)
+    paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
     is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
     entries: dict[object, Entry] = {}
     lost = []
     telling: list[str] = []
     for path in paths:
-        table = read_label_table(path, [MASK, description.mask_column or MASK, *description.columns.values()])
+        table = table_in(snapshot, path, [MASK, description.mask_column or MASK, *description.columns.values()])
         positions = _columns(table, description)
         split = table_split(description.folder, path) if is_one_per_split else None
         joined: dict[tuple[Path, str], dict[Path, Row]] = defaultdict(dict)
@@ -137,13 +144,14 @@ def rows_of(base: Path, cases: Sequence[Case]) -> list[list[str]]:
     return [[CASE, IMAGE, CHANNEL, MASK, MASK_LABEL], *rows]
 
 
-def linking_tables(root: Path, description: Description, files: Sequence[Path]) -> Iterator[dict[str, str]]:
+def linking_tables(snapshot: Snapshot) -> Iterator[dict[str, str]]:
     """For each table with a column of scans and one of masks, yield the dataset.json fields that would use it."""
-    paths = readable_tables(root, files)
-    images = _Images(description.folder, files if paths else [])
+    description = snapshot.description
+    paths = readable_tables(snapshot)
+    images = _Images(description.folder, snapshot.images if paths else [])
     for path in paths:
         with suppress(RefusedError):  # nothing shows that it lists cases
-            for scan, mask in _linked_columns(read_label_table(path, [MASK]), images):
+            for scan, mask in _linked_columns(table_in(snapshot, path, [MASK]), images):
                 fields = {"caseTable": relative_path(description.folder, path)}
                 is_usual = (class_name(scan), class_name(mask)) == (IMAGE, MASK)
                 yield fields if is_usual else fields | {"scanColumn": scan, "maskColumn": mask}

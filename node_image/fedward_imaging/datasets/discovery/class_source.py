@@ -8,32 +8,79 @@ folders to be no classes, but for example its slides. `passed_over` says why a t
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
-from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, Description
 from fedward_imaging.datasets.discovery.class_folders import with_folder_classes
 from fedward_imaging.datasets.path_patterns import CLASS
 from fedward_imaging.datasets.refusals import ExplainedError, at_site, setting
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
 from fedward_imaging.datasets.tables.label_table import TABLE, folder_of_tiles, names_scans
+from fedward_imaging.datasets.tables.other_tables import check_patient_column, read_beside_classes
+from fedward_imaging.datasets.tables.passed_over import with_reasons
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.rows import Rows
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading, check_allowed, has_targets, read_classes
-from fedward_imaging.datasets.tables.table_search import Candidates, one_reading
-from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, Wanted, class_name
+from fedward_imaging.datasets.tables.table_search import Candidates, find_tables, one_reading
+from fedward_protocol.datasets.classes import ABSENT, LONGEST_NAME, MOST_CLASSES, PRESENT, Wanted, class_name
 from fedward_protocol.reasons import Reason, RefusedError
 
 FOLDER_TARGET = "class"
 """The name of the target whose classes are folder names, unless a job names it."""
 
 
-def from_tables(
-    candidates: Candidates, index: RowIndex, folder: CaseTable, wanted: Wanted, description: Description
+def find_classes(
+    snapshot: Snapshot,
+    scans: Sequence[Case],
+    targets: Wanted | None,
+    extras: Sequence[Case] = (),
+    case_tables: Collection[Path] = (),
+) -> Rows:
+    """Give scans their classes, and read the patients and the split that tables state. A scan may get no class.
+
+    Args:
+        snapshot: the dataset's files.
+        scans: the scans with the patients that are declared so far, by which a row can name them.
+        targets: the classes by target. The default is the targets of dataset.json, or every column that could be one.
+        extras: further scans, which are used only if a table names them.
+        case_tables: the tables that list the scans.
+
+    Raises:
+        RefusedError: the source of the classes is missing, invalid or unclear.
+    """
+    description = snapshot.description
+    wanted = targets or dict.fromkeys(description.targets, ())
+    index = RowIndex(snapshot.root, [*scans, *extras])
+    candidates = find_tables(snapshot, list(wanted))
+    reading = _from_tables(candidates, index, scans, wanted, description)
+    if reading and targets and (findings := reading.use.listed_in.keys() - wanted.keys()):
+        # The plan names each finding instead of their column, so the check must read what the trainer will.
+        wanted = {name: (ABSENT, PRESENT) if name in findings else own for name, own in reading.wanted.items()}
+        candidates = find_tables(snapshot, list(wanted))
+        reading = _from_tables(candidates, index, scans, wanted, description)
+    if reading:
+        cases = [case for position, case in enumerate(reading.cases) if position < len(scans) or case.lines]
+        rows = replace(reading.as_rows(), cases=cases, tables=replace(reading.use, is_chosen=candidates.are_chosen))
+    else:
+        wanted = wanted or {FOLDER_TARGET: ()}
+        check_allowed(wanted, {}, description)
+        cases, patients = _in_folders(snapshot.root, scans, wanted, description)
+        source = DESCRIPTION if description.lists_cases else "the folders"
+        rows = Rows(cases, targets=wanted, classes_source=source, patient_folders=patients)
+    rows = read_beside_classes(snapshot, rows, candidates)
+    check_patient_column(rows, description)
+    return with_reasons(snapshot, rows, candidates, case_tables)
+
+
+def _from_tables(
+    candidates: Candidates, index: RowIndex, scans: Sequence[Case], wanted: Wanted, description: Description
 ) -> Reading | None:
     """Read the scans' classes from the `candidates` tables; return None if their paths give the classes instead.
 
@@ -41,7 +88,7 @@ def from_tables(
         RefusedError: the table that has to be used is invalid, or it is unclear which of several tables to use.
     """
     has_column = any(has_targets(table, wanted) for table in candidates.tables) and bool(wanted)
-    if any(case.classes for case in folder.cases) and not (description.tables and has_column):
+    if any(case.classes for case in scans) and not (description.tables and has_column):
         return None  # {class} in "scanPath" gives them
     if candidates.are_chosen:
         return read_classes(candidates.tables, index, wanted, description)
@@ -49,7 +96,7 @@ def from_tables(
         return None
     by_folder: Sequence[Case] = ()
     with suppress(RefusedError):
-        by_folder, _ = _in_folders(folder, wanted or {FOLDER_TARGET: ()}, description)
+        by_folder, _ = _in_folders(index.root, scans, wanted or {FOLDER_TARGET: ()}, description)
     if by_folder and not wanted:
         return None
     naming = [table for table in candidates.tables if names_scans(table, index, description)]
@@ -69,41 +116,31 @@ def from_tables(
         return read_classes(one_reading(index.root, fitting, list(wanted), description), index, wanted, description)
     # Nothing fits, so the table that comes closest gives the most helpful refusal.
     closest = naming or [table for table in candidates.tables if wanted and has_targets(table, wanted)]
-    if closest and wanted and not _has_ambiguous_folders(folder, wanted, description):
+    if closest and wanted and not _has_ambiguous_folders(index.root, scans, wanted, description):
         return read_classes(closest[:1], index, wanted, description)
     return None
 
 
-def from_folders(folder: CaseTable, wanted: Wanted, description: Description) -> tuple[CaseTable, list[str | None]]:
-    """Give each case the class that its path shows, and return the dataset with these classes.
-
-    Also return for each case the name of the directory that may stand for its patient, or None.
+def _in_folders(
+    root: Path, scans: Sequence[Case], wanted: Wanted, description: Description
+) -> tuple[list[Case], list[str | None]]:
+    """Give each scan the class that its path shows. Also return for each the folder that may be its patient.
 
     Raises:
         RefusedError: LABEL_MISSING if the folders are not classes, or DATASET_FORMAT_UNKNOWN if two levels of folders
             may be the classes.
     """
-    check_allowed(wanted, {}, description)
-    cases, patients = _in_folders(folder, wanted, description)
-    source = DESCRIPTION if description.lists_cases else "the folders"
-    return replace(folder, cases=tuple(cases)).with_source("classes", source), patients
-
-
-def _in_folders(folder: CaseTable, wanted: Wanted, description: Description) -> tuple[list[Case], list[str | None]]:
     target, *others = wanted
     patients: list[str | None] = []
-    if any(case.classes for case in folder.cases):
-        names = [columns.class_in(case.classes.get(CLASS, "")) for case in folder.cases]
-        cases = [
-            replace(case, classes={target: name} if name else {})
-            for case, name in zip(folder.cases, names, strict=True)
-        ]
+    if any(case.classes for case in scans):
+        names = [columns.class_in(case.classes.get(CLASS, "")) for case in scans]
+        cases = [replace(case, classes={target: name} if name else {}) for case, name in zip(scans, names, strict=True)]
     elif description.lists_cases and not description.class_folders:
         cause = "no class labels were found"
         remedy = f'write {{class}} in "scanPath", or add a {TABLE} with "image" and "{target}"'
         raise RefusedError(Reason.LABEL_MISSING, cause, remedy)
     else:
-        cases, patients = with_folder_classes(folder.root, folder.cases, target, wanted[target], description)
+        cases, patients = with_folder_classes(root, scans, target, wanted[target], description)
     sizes = Counter(class_name(case.classes[target]) for case in cases if case.classes)
     # CASE/ct.nii.gz has a folder for each case.
     are_classes = 0 < len(sizes) <= MOST_CLASSES and (max(sizes.values()) > 1 or bool(wanted[target]))
@@ -118,9 +155,9 @@ def _in_folders(folder: CaseTable, wanted: Wanted, description: Description) -> 
     return cases, patients
 
 
-def _has_ambiguous_folders(folder: CaseTable, wanted: Wanted, description: Description) -> bool:
+def _has_ambiguous_folders(root: Path, scans: Sequence[Case], wanted: Wanted, description: Description) -> bool:
     try:
-        _in_folders(folder, wanted, description)
+        _in_folders(root, scans, wanted, description)
     except RefusedError as refused:
         return isinstance(refused, ExplainedError)
     return False

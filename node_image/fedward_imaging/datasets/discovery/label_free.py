@@ -36,8 +36,8 @@ def find_unlabelled(whole: Snapshot, ignored: Collection[Path] = ()) -> CaseTabl
         RefusedError: the folder has no scans, or its dataset.json or its table of labels is invalid.
     """
     snapshot = whole.without(ignored)
-    root, description, files = snapshot.root, snapshot.description, snapshot.files
-    tables = find_tables(root, files, description, []).tables
+    root, description = snapshot.root, snapshot.description
+    tables = find_tables(snapshot, []).tables
     folder, stored_channels = find_scans_of_any_layout(snapshot, "auto", tables)
     # A standard layout omits scans without a mask, such as those that `data import` writes to imagesTs.
     unlisted = tuple(case for case in folder.test_cases if case.split != Split.TEST)

@@ -65,7 +65,7 @@ def _usable_choices(snapshot: Snapshot, choices: Iterable[OfferedDescription]) -
 
 def _labelled(snapshot: Snapshot) -> CaseTable:
     """Find a folder's cases, their masks and the meaning of the masks' values. Patients and splits are set later."""
-    from fedward_imaging.datasets.legend.resolve import with_legend  # layouts are imported without image libraries
+    from fedward_imaging.datasets.legend.resolve import read_legends  # layouts are imported without image libraries
 
     description = snapshot.description
     files = snapshot.files
@@ -74,7 +74,14 @@ def _labelled(snapshot: Snapshot) -> CaseTable:
         raise _nothing_found(snapshot)
     if folder.format == MASKS_FORMAT and not description.channels:
         _refuse_guessed_channels(folder)
-    folder = with_legend(folder, description, files)
+    legends = read_legends(description, files, folder.cases, folder.labels, folder.format)
+    folder = replace(
+        folder,
+        cases=tuple(legends.cases),
+        labels=legends.labels,
+        named_by=legends.named_by or folder.named_by,
+        notices=folder.notices + legends.findings,
+    )
     class_order = description.class_order if folder.labels == description.labels else ()
     folder = replace(
         folder,

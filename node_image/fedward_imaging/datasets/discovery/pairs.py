@@ -54,7 +54,7 @@ def find_pairs(snapshot: Snapshot) -> CaseTable | None:
     root, description, files = snapshot.root, snapshot.description, snapshot.files
     if description.scan_paths and not description.mask_paths:
         raise invalid('has a "scanPath" without a "maskPath"', "add one to segment, or name a target to classify")
-    found = declared_cases(description, files) if description.lists_cases else _proposed(root, description, files)
+    found = declared_cases(snapshot) if description.lists_cases else _proposed(snapshot)
     if found is None and description.missing_is_empty:
         found = _scans_of_one_folder(root, description, files)
     if found is None:
@@ -101,9 +101,10 @@ def _check_healthy_cohort(found: CaseList, description: Description, files: Sequ
         raise invalid('has no "labels", and there is no mask', 'give those of the other sites, as in {"tumour": 1}')
 
 
-def declared_cases(description: Description, files: Sequence[Path]) -> CaseList:
+def declared_cases(snapshot: Snapshot) -> CaseList:
     """Return the cases that the patterns or the "caseTable" of dataset.json give."""
-    return tabled_cases(description, files) if description.case_tables else described_cases(description, files)
+    description = snapshot.description
+    return tabled_cases(snapshot) if description.case_tables else described_cases(description, snapshot.files)
 
 
 def no_case_found(root: Path, description: Description, files: Sequence[Path]) -> RefusedError:
@@ -145,19 +146,18 @@ def have_sizes_of_scans(folder: CaseTable) -> bool:
     return any(scan and mask and sorted(scan.shape) == sorted(mask.shape) for scan, mask in contents)
 
 
-def _proposed(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
+def _proposed(snapshot: Snapshot) -> CaseList | None:
     """Pair scans and masks if dataset.json does not say how: by a table that lists both, or by their file names.
 
     The table takes precedence, unless it only repeats pairs that the file names give.
     """
+    root, description, files = snapshot.root, snapshot.description, snapshot.files
     are_chosen = description.mask_names or description.scan_names
-    choices = [] if are_chosen else for_tables(linking_tables(root, description, files))
+    choices = [] if are_chosen else for_tables(linking_tables(snapshot))
     tabled = []
     for choice in choices:
         with suppress(RefusedError):  # reported once the table is declared
-            tabled.append(
-                tabled_cases(parse_description(description.folder, {**description.document, **choice.fields}), files)
-            )
+            tabled.append(tabled_cases(snapshot.assuming(choice.fields)))
     try:
         guessed = guess_pairs(root, description, files)
     except UndescribedError:

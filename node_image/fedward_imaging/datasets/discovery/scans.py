@@ -43,7 +43,7 @@ def find_scans_of_any_layout(
     """
     root, description, files = snapshot.root, snapshot.description, snapshot.files
     if description.lists_cases:
-        found = declared_cases(description, files)
+        found = declared_cases(snapshot)
         masks = {path: Unused.MASK for case in found.cases for path in case.files}
         cases = tuple(replace(case, label=None, masks={}) for case in found.cases)
         folder = replace(found.as_folder(TABLE_FORMAT, snapshot), cases=cases, unused={**found.unused, **masks})

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Legend
+from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Labels, Legend
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.legend.declared import BACKGROUND, declaration, numbered, read_declared
 from fedward_imaging.datasets.legend.inference import Reading, infer, infer_colours, palette_pairs
@@ -32,45 +31,63 @@ from fedward_protocol.reasons import Reason
 _NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that the others have", "export it again")
 
 
-def with_legend(folder: CaseTable, description: Description, files: Sequence[Path]) -> CaseTable:
-    """Return the dataset with a legend for each label map, which says what label each value or colour stands for.
+@dataclass(frozen=True, slots=True)
+class Legends:
+    """The meaning of a dataset's label maps.
 
-    If the dataset has no labels yet, they are taken from an annotation tool's label files or from the label maps.
+    Attributes:
+        cases: the cases, whose label maps have a legend that says what label each value or colour stands for.
+        named_by: for each label that only an annotation tool's files give, the cases whose file has it.
+    """
+
+    cases: Sequence[Case]
+    labels: Labels
+    named_by: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    findings: tuple[SiteFinding, ...] = ()
+
+
+def read_legends(
+    description: Description, files: Sequence[Path], cases: Sequence[Case], labels: Labels, layout: str
+) -> Legends:
+    """Give each label map its legend. Without `labels`, take them from an annotation tool's files or from the maps.
 
     Args:
-        folder: the cases, with the labels that dataset.json, the layout or the names of masks give, if any.
         description: the parsed dataset.json.
         files: all files of the dataset.
+        cases: the cases with their masks.
+        labels: the labels that dataset.json, the layout or the names of masks give, if any.
+        layout: the layout in which the cases were found.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if the files are no masks, or a tool's label file cannot be used.
     """
     if description.background:
-        folder = replace(folder, cases=tuple(_with_background(case, description.background) for case in folder.cases))
-    paths = [case.label.path for case in folder.cases if case.label]
-    if not paths or (not folder.labels and folder.format in LISTED_FORMATS):
-        return folder
-    if description.labels and folder.labels == description.labels:
+        cases = [_with_background(case, description.background) for case in cases]
+    given = Legends(cases, labels)
+    paths = [case.label.path for case in cases if case.label]
+    if not paths or (not given.labels and layout in LISTED_FORMATS):
+        return given
+    if description.labels and given.labels == description.labels:
         _, declared = read_declared(description.document["labels"])
         if declared != Legend() or description.background:
-            return _for_all(folder, declared, description.background)
+            return _for_all(given, declared, description.background)
     pictures = [path for path in paths if ending_of(path.name) in PICTURES]
-    if named := _by_name_lists(folder, pictures, files) or _by_colour_lists(folder, pictures, files):
+    if named := _by_name_lists(given, pictures, files) or _by_colour_lists(given, pictures, files):
         return named
-    if folder.labels:
-        return _with_declared_numbers(folder, paths)
+    if given.labels:
+        return _with_declared_numbers(given, paths)
     if description.lists_cases:  # a guess joins only further lesions, whatever their values
-        paths += [path for case in folder.cases if case.label for path in case.label.further]
+        paths += [path for case in given.cases if case.label for path in case.label.further]
     summaries = summarise(paths)
     reading = infer(summaries.values())
-    if named := _by_value_lists(folder, reading, summaries, value_lists(paths, files)):
+    if named := _by_value_lists(given, reading, summaries, value_lists(paths, files)):
         return named
-    notices = reading.notices + _palette_notices(folder, summaries, reading.legend)
-    return _for_all(replace(folder, labels=reading.labels, notices=folder.notices + notices), reading.legend)
+    notices = reading.notices + _palette_notices(given, summaries, reading.legend)
+    return _for_all(replace(given, labels=reading.labels, findings=notices), reading.legend)
 
 
-def _for_all(folder: CaseTable, legend: Legend, background: int = 0) -> CaseTable:
-    return replace(folder, cases=tuple(_with(case, legend, background) for case in folder.cases))
+def _for_all(given: Legends, legend: Legend, background: int = 0) -> Legends:
+    return replace(given, cases=tuple(_with(case, legend, background) for case in given.cases))
 
 
 def _with(case: Case, legend: Legend, background: int = 0) -> Case:
@@ -82,27 +99,27 @@ def _with_background(case: Case, background: int) -> Case:
     return replace(case, masks={name: replace(mask, background=background) for name, mask in case.masks.items()})
 
 
-def _by_name_lists(folder: CaseTable, masks: Sequence[Path], files: Sequence[Path]) -> CaseTable | None:
+def _by_name_lists(given: Legends, masks: Sequence[Path], files: Sequence[Path]) -> Legends | None:
     sources = nearest_files(masks, files, NAME_LISTS)
     lists = {source: read_names(source) for source in dict.fromkeys(sources.values())}
     summaries = summarise([mask for mask, source in sources.items() if lists[source]])
     # Alone on black, the same value is the white of a mask that was converted after the export.
     if any({IGNORED_VALUE} < each.drawn for each in summaries.values()):
         lists = {source: {IGNORED_VALUE: IGNORE} | names if names else names for source, names in lists.items()}
-    return _by_lists(folder, sources, lists, are_colours=False) if _fit(summaries, sources, lists) else None
+    return _by_lists(given, sources, lists, are_colours=False) if _fit(summaries, sources, lists) else None
 
 
-def _by_colour_lists(folder: CaseTable, masks: Sequence[Path], files: Sequence[Path]) -> CaseTable | None:
+def _by_colour_lists(given: Legends, masks: Sequence[Path], files: Sequence[Path]) -> Legends | None:
     sources = nearest_files(masks, files, COLOUR_LISTS)
     lists = {source: read_colours(source) for source in dict.fromkeys(sources.values())}
     summaries = {path: each.in_colour() for path, each in summarise(list(sources), FEWEST_FILES).items()}
-    return _by_lists(folder, sources, lists, are_colours=True) if _fit(summaries, sources, lists) else None
+    return _by_lists(given, sources, lists, are_colours=True) if _fit(summaries, sources, lists) else None
 
 
 def _by_value_lists(
-    folder: CaseTable, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
-) -> CaseTable | None:
-    """Return the dataset with its mask values named by the label files of ITK-SNAP or Roboflow.
+    given: Legends, reading: Reading, summaries: Mapping[Path, Summary], lists: Mapping[Path, dict[int, str]]
+) -> Legends | None:
+    """Return the cases with their mask values named by the label files of ITK-SNAP or Roboflow.
 
     `lists` holds the name of each value for each such file. A file often serves many studies, so labels that no mask
     has are left out. Return None if the files do not describe these masks.
@@ -126,8 +143,8 @@ def _by_value_lists(
         labels[spellings[label_name(name)]] |= {value}
     named = Reading(dict(labels), Legend(source=min(lists)))
     notices = tuple(replace(each, hint=named.line) for each in reading.notices if unnamed)
-    notices += _palette_notices(folder, summaries, Legend())
-    return _for_all(replace(folder, labels=named.labels, notices=folder.notices + notices), named.legend)
+    notices += _palette_notices(given, summaries, Legend())
+    return _for_all(replace(given, labels=named.labels, findings=notices), named.legend)
 
 
 def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]]) -> bool:
@@ -140,15 +157,15 @@ def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists:
 
 
 def _by_lists(
-    folder: CaseTable, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
-) -> CaseTable | None:
-    """Return the dataset with each mask's values or colours mapped to labels by an annotation tool's label file.
+    given: Legends, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
+) -> Legends | None:
+    """Return the cases with each mask's values or colours mapped to labels by an annotation tool's label file.
 
     `sources` gives each mask's label file, and `lists` the name of each value or colour in that file. Return None if
     these files have a label that dataset.json does not declare.
     """
     entries = {(shade, label_name(name)) for names in lists.values() for shade, name in names.items()}
-    labels = folder.labels or numbered(name for names in lists.values() for name in names.values())
+    labels = given.labels or numbered(name for names in lists.values() for name in names.values())
     values = {BACKGROUND: 0} | {label_name(name): min(own) for name, own in labels.items() if len(own) == 1}
     if any(name not in values for _, name in entries):
         if len(dict(entries)) < len(entries):
@@ -156,7 +173,7 @@ def _by_lists(
         return None
     cases = []
     holders = defaultdict(set)
-    for case in folder.cases:
+    for case in given.cases:
         source = sources.get(case.label.path) if case.label else None
         if source is None or not lists[source]:
             cases.append(replace(case, fault=case.fault or _NO_LIST) if case.label else case)
@@ -166,37 +183,35 @@ def _by_lists(
         cases.append(_with(case, legend))
         for _, value in table:
             holders[value].add(case.name)
-    named_by = {name: frozenset(holders[min(own)]) for name, own in labels.items() if not folder.labels}
-    return replace(folder, cases=tuple(cases), labels=labels, named_by=named_by)
+    named_by = {name: frozenset(holders[min(own)]) for name, own in labels.items() if not given.labels}
+    return replace(given, cases=tuple(cases), labels=labels, named_by=named_by)
 
 
-def _with_declared_numbers(folder: CaseTable, paths: Sequence[Path]) -> CaseTable:
+def _with_declared_numbers(given: Legends, paths: Sequence[Path]) -> Legends:
     """Handle masks that are drawn in colour although dataset.json declares the labels as numbers.
 
     A single colour is mapped to a single label. Several colours get a warning, because the numbers do not say which
     colour is which label.
     """
     if not any(map(may_have_colours, spread(paths, FEWEST_FILES))):
-        return folder
+        return given
     summaries = summarise(paths, FEWEST_FILES)
     if any(each.palette for each in summaries.values()):
         summaries = summarise(paths)
     drawn = [each for each in summaries.values() if each.is_mask and each.drawn]
     if not any(each.is_colour for each in drawn):
-        return replace(folder, notices=folder.notices + _palette_notices(folder, summaries, Legend()))
+        return replace(given, findings=_palette_notices(given, summaries, Legend()))
     reading = infer_colours(drawn)
-    values = frozenset().union(*folder.labels.values())
+    values = frozenset().union(*given.labels.values())
     if len(values) == 1 and not reading.notices:
-        return _for_all(
-            folder, Legend(tuple((colour, value * min(values)) for colour, value in reading.legend.colours))
-        )
+        return _for_all(given, Legend(tuple((colour, value * min(values)) for colour, value in reading.legend.colours)))
     message = "label maps are in colour, but the labels are declared as numbers"
     remedy = "Give each colour the name of its label in dataset.json:"
     notice = SiteFinding.of(Code.FIELDS_NOT_APPLIED, 1, message, remedy, hint=reading.line)
-    return replace(folder, notices=(*folder.notices, notice))
+    return replace(given, findings=(notice,))
 
 
-def _palette_notices(folder: CaseTable, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[SiteFinding, ...]:
+def _palette_notices(given: Legends, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[SiteFinding, ...]:
     """Return a warning about the masks whose palette assigns colours to indices differently from most other masks."""
     usual: dict[int, int] = {}
     for (index, colour), _ in palette_pairs(summaries.values()).most_common():
@@ -205,7 +220,7 @@ def _palette_notices(folder: CaseTable, summaries: Mapping[Path, Summary], legen
     odd = {path for path, each in summaries.items() if not palette_pairs([each]).keys() <= usual.items()}
     if not odd or legend.joins_objects:
         return ()
-    names = [case.name for case in folder.cases if case.label and case.label.path in odd]
+    names = [case.name for case in given.cases if case.label and case.label.path in odd]
     message = "the palettes of the masks give one index different colours, or one colour different indices"
     if legend.colours:
         remedy = 'If the indices are the labels, give them as numbers under "labels" in dataset.json.'
@@ -215,10 +230,10 @@ def _palette_notices(folder: CaseTable, summaries: Mapping[Path, Summary], legen
     return finding_about(names, Code.PALETTES_DIFFER, f"{message}; the indices decide", remedy, line)
 
 
-def declaration_of(folder: CaseTable) -> dict[str, Any]:
+def declaration_of(given: Legends) -> dict[str, Any]:
     """Return the "labels" field of dataset.json with which any subset of the cases gets the whole dataset's labels.
 
     If an annotation tool's file explains the masks' colours or numbers, the subset still needs that file.
     """
-    legend = next((case.label.legend for case in folder.cases if case.label), Legend())
-    return declaration(folder.labels, Legend() if legend.source else legend)
+    legend = next((case.label.legend for case in given.cases if case.label), Legend())
+    return declaration(given.labels, Legend() if legend.source else legend)

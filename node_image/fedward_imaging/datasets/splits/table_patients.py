@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable
@@ -11,12 +11,6 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.findings import Code, finding_about
-
-
-def with_table_patients(folder: CaseTable, patients: Mapping[str, str | None]) -> CaseTable:
-    """Record the `patients` that a table gives the cases, by the cases' names, for `join_patients` and opt-outs."""
-    cases = (replace(case, table_patient=name) if (name := patients.get(case.name)) else case for case in folder.cases)
-    return replace(folder, cases=tuple(cases))
 
 
 def with_warning_of_divided_patients(folder: CaseTable) -> CaseTable:

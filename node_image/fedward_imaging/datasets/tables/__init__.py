@@ -1,6 +1,8 @@
 """Read the tables that give scans their classes: find the files, recognise the columns, and match rows to scans.
 
-1. `table_search` finds the candidates, and `table` parses them.
+The result is `rows.Rows`, from `discovery.class_source.find_classes` or, without classes, from `other_tables`.
+
+1. `table_search` finds the candidates, and `table` parses each once.
 2. `discovery.class_source` chooses the source of the classes. The first of these takes precedence:
 
    - the tables that "labelTable" in dataset.json names;

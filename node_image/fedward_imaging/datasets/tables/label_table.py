@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
+from typing import NamedTuple
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description
@@ -29,7 +29,7 @@ from fedward_imaging.datasets.tables.selected_scans import (
     differing_columns,
     quoted,
 )
-from fedward_imaging.datasets.tables.table import Row, Table, read_table
+from fedward_imaging.datasets.tables.table import Row, Table, TableFile
 from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
@@ -51,16 +51,16 @@ class NoScanNamedError(ExplainedError):
     """No column of a table names any scan of the folder."""
 
 
-def read_label_table(path: Path, targets: Sequence[str]) -> Table:
+def read_label_table(file: TableFile, targets: Sequence[str]) -> Table:
     """Read a table of labels. Its header is recognised by usual column names for cases or patients, or by `targets`."""
     # A target may be a finding within cells, such as Effusion|Mass, whose row must not be taken for the header.
     with suppress(RefusedError):
-        table = read_table(path, columns.is_key)
+        table = file.parse(columns.is_key)
         lacking = [target for target in targets if not columns.has_column(table, target)]
         if not lacking or are_within_cells(table, lacking):
             return table
     wanted = set(map(class_name, targets))
-    return read_table(path, lambda name: columns.is_key(name) or class_name(name) in wanted)
+    return file.parse(lambda name: columns.is_key(name) or class_name(name) in wanted)
 
 
 def possible_targets(table: Table) -> list[str]:
@@ -107,6 +107,20 @@ class Layout:
     targets: Mapping[str, int]
     is_loose: bool = False
     level: int | None = None
+
+
+class Joined(NamedTuple):
+    """What one table says about the scans.
+
+    Attributes:
+        described: the scans that a row names, by their positions, with the classes, patient and split of their rows.
+        strays: an unreadable case for each row that has a class, but names no scan.
+        selection: how columns have selected among the scans of a patient.
+    """
+
+    described: dict[int, Case]
+    strays: list[Case]
+    selection: RowSelection
 
 
 def lacks_header(table: Table, index: RowIndex) -> bool:
@@ -457,10 +471,8 @@ class _CaseColumns:
 
 def join_rows(
     table: Table, layout: Layout, index: RowIndex, description: Description, split: str | None = None
-) -> tuple[list[Case], RowSelection]:
-    """Return each scan as a case with the classes, patient and split of its rows, and how columns selected the rows.
-
-    After these comes a case that is marked as unreadable for each row that has a class but matches no scan.
+) -> Joined:
+    """Give the scans that a table names the classes, patient and split of their rows.
 
     Args:
         table: the table of labels.
@@ -481,23 +493,22 @@ def join_rows(
     rows, group_rows = _rows_of_scans(table, layout, index, named, selection)
 
     has_studies = any(len(match.scans) > 1 for match in named)
-    has_patients = layout.patient is not None or any(scan.patient for scan in index.scans)
+    has_patients = layout.patient is not None or index.has_patients
     if has_studies and not has_patients:
         # The views of a study must stay together.
         layout = replace(layout, patient=layout.case)
 
-    cases = []
-    for position, scan in enumerate(index.scans):
-        own = _without_other_targets(layout, selection, position)
-        cases.append(_described(table, own, scan, rows[position], description))
-    for position, row in group_rows.items():
-        if rows[position]:
-            continue
-        # A scan that no row selects has no class, but still belongs to the patient.
-        case = _described(table, replace(layout, targets={}), cases[position], [row], description)
-        cases[position] = replace(cases[position], patient=case.patient, aliases=case.aliases)
-    cases += _cases_without_scan(table, layout, named, description)
-    return cases, selection
+    described = {}
+    for position in sorted({*rows, *group_rows}):
+        scan = index.scans[position]
+        if position in rows:
+            own = _without_other_targets(layout, selection, position)
+            described[position] = _described(table, own, scan, rows[position], description)
+        else:
+            # A scan that no row selects has no class, but still belongs to the patient.
+            case = _described(table, replace(layout, targets={}), scan, [group_rows[position]], description)
+            described[position] = replace(scan, patient=case.patient, aliases=case.aliases)
+    return Joined(described, _cases_without_scan(table, layout, named, description), selection)
 
 
 def rows_by_scan(table: Table, layout: Layout, index: RowIndex, split: str | None = None) -> dict[int, list[Row]]:
@@ -648,8 +659,6 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
 
     Several rows may repeat or complete each other, but a contradiction is an error.
     """
-    if not rows:
-        return scan
     classes = _classes_in(table, layout, rows, description)
     patient = _patient_in(table, layout, rows)
     split = None

@@ -70,6 +70,10 @@ class RowIndex:
         return max(counts, key=counts.__getitem__) if any(counts.values()) else None
 
     @cached_property
+    def has_patients(self) -> bool:
+        return any(scan.patient for scan in self.scans)
+
+    @cached_property
     def number_lengths(self) -> frozenset[int]:
         """The numbers of digits, without leading zeros, of the numbers in the scans' paths."""
         paths = (str(relative_path(self.root, scan.files[0])) for scan in self.scans)

@@ -9,16 +9,13 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout_of, read_label_table, rows_by_scan
+from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout_of, rows_by_scan
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table, TableError
-from fedward_imaging.datasets.tables.table_search import readable_tables, table_split
+from fedward_imaging.datasets.tables.table_search import readable_tables, table_in, table_split
 from fedward_protocol.datasets.name_index import has_role
-from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.splits import Split
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,27 +35,21 @@ class ScanRows:
 
 
 def find_scan_rows(
-    root: Path, cases: Sequence[Case], data: Data, skipped: Collection[Path | None]
+    snapshot: Snapshot, cases: Sequence[Case], skipped: Collection[Path | None]
 ) -> tuple[list[ScanRows], dict[Path, RefusedError]]:
     """Return the tables that name the scans of `cases`, and the errors of those that may, but cannot be followed."""
-    snapshot = Snapshot.take(root)
-    files = snapshot.files
-    paths = [path for path in readable_tables(root, files) if path not in skipped]
-    if not paths:
-        return [], {}
+    paths = [path for path in readable_tables(snapshot) if path not in skipped]
     description = snapshot.description
     scans: dict[tuple[Path, ...], Case] = {}
-    for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True):
-        if case.images:
-            # Patients who were joined can each have a row of their own.
-            scan = replace(case, patient=case.declared_patient or patient, split=Split.UNDECIDED, classes={})
-            scans.setdefault(case.image_files, scan)
-    index = RowIndex(root, list(scans.values()))
+    for case in filter(lambda case: case.images, cases):
+        # Patients who were joined can each have a row of their own.
+        scans.setdefault(case.image_files, replace(case, patient=case.declared_patient or case.patient, classes={}))
+    index = RowIndex(snapshot.root, list(scans.values()))
     found = []
     faults: dict[Path, RefusedError] = {}
     for path in paths:
         try:
-            found.append(_scan_rows(read_label_table(path, list(description.columns.values())), index, description))
+            found.append(_scan_rows(table_in(snapshot, path, list(description.columns.values())), index, description))
         except NoScanNamedError:
             continue
         except RefusedError as refused:

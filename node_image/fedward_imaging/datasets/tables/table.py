@@ -6,12 +6,12 @@ import re
 import unicodedata
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from functools import cache, lru_cache
+from functools import cache
 from pathlib import Path
 
 from fedward_imaging.datasets.json_files import read_text
 from fedward_imaging.datasets.refusals import ExplainedError
-from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
+from fedward_imaging.datasets.tables.workbooks import Sheet, WorkbookError, read_sheets
 from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.parsing.rows import (
     DELIMITERS,
@@ -114,31 +114,53 @@ def is_table(path: Path) -> bool:
     return path.suffix.lower() in (*READABLE_ENDINGS, ".xls", ".ods", ".numbers")
 
 
-def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
-    """Read an Excel workbook, or a CSV file in any usual encoding and with any usual delimiter.
-
-    Args:
-        path: the file.
-        is_known: whether a cell is the name of an expected column. It tells the header from a title above it.
+class TableFile:
+    """An Excel workbook, or a CSV file in any usual encoding and with any usual delimiter. It is opened once.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
+        RefusedError: DATASET_FORMAT_UNKNOWN if the file cannot be read.
     """
-    if path.suffix.lower() == ".xlsx":
-        return _read_workbook(path, is_known)
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._content = _read_content(path)
+        self._tables: dict[tuple[str, Row], Table] = {}
+
+    def parse(self, is_known: Callable[[str], bool]) -> Table:
+        """Return the table. `is_known` accepts the names of expected columns, which tell the header from a title.
+
+        Raises:
+            RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
+        """
+        path = self.path
+        if not isinstance(self._content, str):
+            return _best_sheet(path, self._content, is_known)
+        text = self._content
+        delimiter = find_delimiter(text, is_known)
+        header = _header(read_rows(head_of(text), delimiter, checks_quotes=False), is_known)
+        if header is None:
+            if len(cells := first_cells(path)) > 1 and text.lstrip().startswith('"'):
+                raise TableError(path, "has a first line whose quote hides its columns", cells, "close or remove it")
+            remedy = "separate them by commas or semicolons"
+            raise TableError(path, "has no header with two or more columns", remedy=remedy)
+        if (delimiter, header) not in self._tables:
+            rows = _rows(path, text, delimiter, header)
+            self._tables[delimiter, header] = _table(path, header, rows, f"put text with {delimiter!r} in quotes, or ")
+        return self._tables[delimiter, header]
+
+
+def _read_content(path: Path) -> str | list[list[Row]]:
+    """Return a file's text, or the rows of each sheet of a workbook."""
     try:
-        text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, MAX_TABLE_BYTES)
+        if path.suffix.lower() == ".xlsx":
+            return list(map(_sheet_rows, read_sheets(path)))
+        return read_text(path, Reason.DATASET_FORMAT_UNKNOWN, MAX_TABLE_BYTES)
+    except WorkbookError as error:
+        raise TableError(path, error.cause, remedy=error.remedy) from error
     except RefusedError as refused:
         # The columns show whether the table matters.
         detail = refused.cause.removeprefix(f"{path.name} ")
         raise TableError(path, detail, first_cells(path), refused.remedy) from refused
-    delimiter = find_delimiter(text, is_known)
-    header = _header(read_rows(head_of(text), delimiter, checks_quotes=False), is_known)
-    if header is None:
-        if len(cells := first_cells(path)) > 1 and text.lstrip().startswith('"'):
-            raise TableError(path, "has a first line whose quote hides its columns", cells, "close or remove it")
-        raise TableError(path, "has no header with two or more columns", remedy="separate them by commas or semicolons")
-    return _parse(path, text, delimiter, header)
 
 
 def first_cells(path: Path) -> list[str]:
@@ -157,22 +179,15 @@ def first_cells(path: Path) -> list[str]:
     return rows[0] if rows else []
 
 
-@lru_cache(maxsize=1)
-def _parse(path: Path, text: str, delimiter: str, header: Row) -> Table:
-    """Parse a CSV text. The last result is kept, because a check searches it for masks, patients and classes."""
-    return _table(path, header, _rows(path, text, delimiter, header), f"put text with {delimiter!r} in quotes, or ")
+def _sheet_rows(sheet: Sheet) -> list[Row]:
+    width = max((len(cells) for _, cells in sheet), default=0)
+    return [_row(line, [*cells, *[""] * (width - len(cells))]) for line, cells in sheet]
 
 
-def _read_workbook(path: Path, is_known: Callable[[str], bool]) -> Table:
-    """Read the sheet of an Excel workbook whose header has the most column names that `is_known` accepts."""
-    try:
-        sheets = read_sheets(path)
-    except WorkbookError as error:
-        raise TableError(path, error.cause, remedy=error.remedy) from error
+def _best_sheet(path: Path, sheets: Sequence[Sequence[Row]], is_known: Callable[[str], bool]) -> Table:
+    """Return the sheet whose header has the most column names that `is_known` accepts."""
     candidates = []
-    for sheet in sheets:
-        width = max((len(cells) for _, cells in sheet), default=0)
-        rows = [_row(line, [*cells, *[""] * (width - len(cells))]) for line, cells in sheet]
+    for rows in sheets:
         if header := _header(((row.line, row.cells) for row in rows[:HEAD_LINES]), is_known):
             known = sum(map(is_known, header.cells))
             candidates.append((known, header, [row for row in rows if row.line >= header.line]))

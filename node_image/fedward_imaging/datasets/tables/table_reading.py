@@ -6,14 +6,14 @@ import shlex
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice, zip_longest
+from functools import cached_property
+from itertools import islice
 
-from fedward_imaging.datasets.case_table import CaseTable, Suspicion
+from fedward_imaging.datasets.case_table import Suspicion, TableUse
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.split_names import cohort_split
-from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, propose
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import class_columns, exclusive_columns, with_class_columns
 from fedward_imaging.datasets.tables.finding_lists import (
@@ -22,8 +22,16 @@ from fedward_imaging.datasets.tables.finding_lists import (
     listed_targets,
     with_finding_columns,
 )
-from fedward_imaging.datasets.tables.label_table import Layout, check_header, join_rows, layout_of, possible_targets
+from fedward_imaging.datasets.tables.label_table import (
+    Joined,
+    Layout,
+    check_header,
+    join_rows,
+    layout_of,
+    possible_targets,
+)
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.rows import Authority, Rows, Stated
 from fedward_imaging.datasets.tables.selected_scans import RowSelection, quoted
 from fedward_imaging.datasets.tables.table import Table, is_named_labels
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split
@@ -39,44 +47,53 @@ from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Reading:
-    """The result of reading a dataset's tables: the class, patient and split that they give each scan.
+    """What one table, or several that are read together, say about the scans of `index`.
 
     Attributes:
-        cases: the scans in their order, followed by a case for each row that names no scan.
+        described: the scans that a row names, by their positions, with the classes, patient and split of their rows.
+        strays: an unreadable case for each row that has a class, but names no scan.
         wanted: the targets. A column with cells such as Effusion|Mass is replaced by one target for each finding in it.
-        findings: for each target that is such a finding, the name of the column that lists it.
-        tables: the tables, with a further column for each finding.
-        sources: where the classes, patients and split come from, for `data check` to show.
-        columns: the names of the tables' columns by their use, for `data check` to show.
-        proposals: the assignments of cases to patients and to splits that the tables give.
+        use: the tables, with a further column for each finding, and how their columns were understood.
+        source: where the classes come from, for `data check` to show.
         selects: whether a column selects among a patient's scans.
-        suspicions: the unused column that seems to give the patients, if any.
+        patients, split, suspicions, findings: as in `Rows`.
     """
 
-    cases: list[Case]
+    index: RowIndex
+    described: Mapping[int, Case]
+    strays: Sequence[Case]
     wanted: Wanted
-    findings: Mapping[str, str]
-    tables: tuple[Table, ...]
-    notices: tuple[SiteFinding, ...]
-    sources: Mapping[str, str]
-    columns: Mapping[str, tuple[str, ...]]
-    proposals: Sequence[Proposal] = ()
+    use: TableUse
+    source: str = ""
     selects: bool = False
+    patients: tuple[Stated[str], ...] = ()
+    split: Stated[Split] | None = None
     suspicions: tuple[Suspicion, ...] = ()
+    findings: tuple[SiteFinding, ...] = ()
 
-    def record_in(self, folder: CaseTable) -> CaseTable:
-        """Return the dataset `folder` with these tables, their warnings and the use of their columns recorded."""
-        return replace(
-            folder,
-            table=self.tables[0].path,
-            tables=self.tables,
+    @cached_property
+    def cases(self) -> list[Case]:
+        """All scans in their order, followed by the `strays`."""
+        return [*(self.described.get(position, scan) for position, scan in enumerate(self.index.scans)), *self.strays]
+
+    @property
+    def table_patients(self) -> dict[int, str]:
+        """The patient of each scan that has a row, by its position; empty without a column of patients."""
+        described = self.described if "patients" in self.use.columns else {}
+        return {position: case.patient for position, case in described.items() if case.lines and case.patient}
+
+    def as_rows(self) -> Rows:
+        return Rows(
+            self.cases,
+            self.use,
+            self.wanted,
+            self.source,
+            self.patients,
+            self.split,
+            suspicions=self.suspicions,
             findings=self.findings,
-            notices=folder.notices + self.notices,
-            suspicions=folder.suspicions + self.suspicions,
-            sources={**folder.sources, **self.sources},
-            columns=self.columns,
         )
 
 
@@ -122,7 +139,7 @@ def read_classes(tables: Sequence[Table], index: RowIndex, wanted: Wanted, descr
         extended.append(with_finding_columns(table, findings, description))
         _check_columns(extended[-1], wanted)
     reading = read_rows(extended, index, wanted, description, lists, marked[0])
-    return replace(reading, findings=lists)
+    return replace(reading, use=replace(reading.use, listed_in=lists))
 
 
 def read_rows(
@@ -141,45 +158,66 @@ def read_rows(
     one for each of its classes. `like_classes` is as in `layout_of`.
     """
     layouts = [layout_of(table, index, list(wanted), description, like_classes=like_classes) for table in tables]
-    cases = list(index.scans)
-    selections = []
+    is_plain = len(tables) == 1 and is_named_labels(tables[0].path)
+    parts = []
     for table, layout in zip(tables, layouts, strict=True):
-        is_plain = len(tables) == 1 and is_named_labels(table.path)
         split = None if is_plain else table_split(index.root, table.path)
-        of_table = cohort_split(split, [*folders_of(index.root, table.path), table.path.stem])
-        joined, selection = join_rows(table, layout, index, description, split)
-        selections.append(selection)
-        for position, case in enumerate(joined):
-            placed = case
-            if of_table and len(tables) > 1 and layout.split is None and case.split is Split.UNDECIDED:
-                placed = replace(case, split=of_table)
-            if position >= len(index.scans):
-                cases.append(placed)
-            elif case.lines and cases[position].lines:
+        joined = join_rows(table, layout, index, description, split)
+        if wanted and len(tables) > 1 and layout.split is None:
+            joined = _in_split(joined, cohort_split(split, [*folders_of(index.root, table.path), table.path.stem]))
+        parts.append(joined)
+    described = _described_once(parts, tables, description)
+    strays = [case for joined in parts for case in joined.strays]
+
+    names = listed(table.path.name for table in tables)
+    pairs = list(zip(tables, parts, strict=True))
+    selecting = dict.fromkeys(table.columns[column] for table, joined in pairs for column in joined.selection.columns)
+    source = f"{names}, whose column {quoted(selecting, 'and')} selects among a patient's scans" if selecting else names
+    uses = _uses(tables[0], layouts[0], parts[0].selection, lists or {}, marked or {})
+    findings = unclear_cell_notices(tables, wanted, [*described.values(), *strays], description)
+    for table, joined in pairs:
+        findings += selection_notices(table, joined.selection, described)
+    use = TableUse(tuple(tables), tables[0].path, columns=uses)
+    reading = Reading(index, described, strays, wanted, use, source, bool(selecting), findings=findings)
+    patients, stated_split = _statements(reading, names)
+    return replace(reading, patients=patients, split=stated_split, suspicions=_suspicions(reading, layouts[0]))
+
+
+def _in_split(joined: Joined, split: Split | None) -> Joined:
+    """Give the cases of a table such as test.csv its split, unless they have one."""
+
+    def placed(case: Case) -> Case:
+        return replace(case, split=split) if split and case.split is Split.UNDECIDED else case
+
+    described = {position: placed(case) for position, case in joined.described.items()}
+    return Joined(described, list(map(placed, joined.strays)), joined.selection)
+
+
+def _described_once(parts: Sequence[Joined], tables: Sequence[Table], description: Description) -> dict[int, Case]:
+    """Return the scans that any of the tables names. Refuse tables of which two have a row for one scan."""
+    described: dict[int, Case] = {}
+    for joined in parts:
+        for position, case in joined.described.items():
+            if position not in described or not described[position].lines:
+                described[position] = case
+            elif case.lines:
                 choices = [setting("labelTable", declared_name(each.path, description)) for each in tables]
                 raise competing("two tables have a row for one scan", choices)
-            elif case.lines:
-                cases[position] = placed
-            elif not cases[position].lines and case.patient:
-                cases[position] = case
-    names = listed(table.path.name for table in tables)
-    sources = {"classes": names} if wanted else {}
-    pairs_of_tables = list(zip(tables, selections, strict=True))
-    if selecting := dict.fromkeys(table.columns[column] for table, each in pairs_of_tables for column in each.columns):
-        sources["classes"] += f", whose column {quoted(selecting, 'and')} selects among a patient's scans"
-    uses = _uses(tables[0], layouts[0], selections[0], lists or {}, marked or {})
-    # The cases also carry what the scans had before, which is not the table's to propose.
-    pairs = list(zip_longest(cases, index.scans, fillvalue=Case("", {}, None)))
-    patients = [(case, case.patient) for case, scan in pairs if case.patient != scan.patient]
-    splits = [(case, case.split) for case, scan in pairs if case.split != scan.split]
-    rank = Rank.LABEL_TABLE if wanted else Rank.FOUND_TABLE
-    proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
-    proposals += propose(Topic.SPLIT, rank, names, splits if wanted else [])
-    reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals, bool(selecting))
-    notices = unclear_cell_notices(reading.tables, wanted, cases, description)
-    for table, selection in pairs_of_tables:
-        notices += selection_notices(table, selection, cases)
-    return replace(reading, notices=notices, suspicions=_suspicions(reading, layouts[0], index))
+    return dict(sorted(described.items()))
+
+
+def _statements(reading: Reading, source: str) -> tuple[tuple[Stated[str], ...], Stated[Split] | None]:
+    """Return the patients and the splits that the tables add to those which the scans had before."""
+    pairs = [(case, reading.index.scans[position]) for position, case in reading.described.items()]
+    pairs += [(case, Case("", {}, None)) for case in reading.strays]
+    authority = Authority.CLASSES if reading.wanted else Authority.BESIDE
+    patients = Stated.about(
+        source,
+        authority if "patients" in reading.use.columns else Authority.STUDY,
+        [(case, case.patient) for case, scan in pairs if case.patient and case.patient != scan.patient],
+    )
+    split = Stated.about(source, authority, [(case, case.split) for case, scan in pairs if case.split != scan.split])
+    return (patients,) if patients else (), split
 
 
 def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
@@ -247,14 +285,15 @@ def _cases_of(table: Table, cases: Sequence[Case]) -> list[Case]:
     return [case for case in cases if case.table == table.path and case.images]
 
 
-def _suspicions(reading: Reading, layout: Layout, index: RowIndex) -> tuple[Suspicion, ...]:
+def _suspicions(reading: Reading, layout: Layout) -> tuple[Suspicion, ...]:
     """Return the unused column that seems to give the patients, with its cells in each table."""
-    pairs = zip(reading.cases, index.scans, strict=False)
-    # The patients that only join the views of a study do not count as given.
-    cases = [replace(case, patient=scan.patient) if layout.patient is None else case for case, scan in pairs]
+    cases = list(reading.described.values())
+    if layout.patient is None:
+        # The patients that only join the views of a study do not count as given.
+        cases = [replace(case, patient=reading.index.scans[at].patient) for at, case in reading.described.items()]
     by_column: dict[str, Suspicion] = {}
-    for table in reading.tables:
-        unused = [column for column, name in enumerate(table.columns) if name in reading.columns.get("unused", ())]
+    for table in reading.use.read:
+        unused = [column for column, name in enumerate(table.columns) if name in reading.use.columns.get("unused", ())]
         for found in suspected_column(table, unused, _cases_of(table, cases)):
             earlier = by_column.get(found.setting, found)
             by_column[found.setting] = replace(earlier, patients={**earlier.patients, **found.patients})

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import folder_split
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
-from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, is_named_labels
+from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, TableFile, is_named_labels
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import CASE, FILE, has_role
@@ -42,22 +43,32 @@ def has_table(files: Sequence[Path]) -> bool:
     return any(map(is_named_labels, files))
 
 
-def find_tables(root: Path, files: Sequence[Path], description: Description, targets: Sequence[str]) -> Candidates:
-    """Read the tables that dataset.json names, else those named labels.csv, else all others.
+def table_in(snapshot: Snapshot, path: Path, headings: Sequence[str]) -> Table:
+    """Return one of a dataset's tables. Its header is recognised by the usual columns, or by these `headings`."""
+    return read_label_table(snapshot.read(TableFile, path), headings)
+
+
+def find_tables(
+    snapshot: Snapshot, targets: Sequence[str], description: Description | None = None, skipped: Collection[Path] = ()
+) -> Candidates:
+    """Read the tables that dataset.json names, else those named labels.csv, else all others, but not the `skipped`.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if one that is chosen, or that has a wanted column, cannot be read.
     """
+    description = description or snapshot.description
     names = [*targets, *description.columns.values()]
-    declared = declared_tables(files, description, description.tables, "labelTable")
-    if chosen := declared or _named(root, files, description):
-        unread = tuple(path for path in readable_tables(root, files) if path not in chosen)
-        return Candidates(tuple(read_label_table(path, names) for path in chosen), are_chosen=True, unread=unread)
+    declared = declared_tables(snapshot.files, description, description.tables, "labelTable")
+    files = [path for path in snapshot.files if path not in skipped] if skipped else snapshot.files
+    others = [path for path in readable_tables(snapshot) if path not in skipped]
+    if chosen := declared or _named(snapshot.root, files, description):
+        read = tuple(table_in(snapshot, path, names) for path in chosen if path not in skipped)
+        return Candidates(read, are_chosen=True, unread=tuple(path for path in others if path not in chosen))
     tables = []
     faults = []
-    for path in readable_tables(root, files):
+    for path in others:
         try:
-            tables.append(read_label_table(path, names))
+            tables.append(table_in(snapshot, path, names))
         except TableError as error:
             if not set(map(class_name, names)).isdisjoint(map(class_name, error.columns)):
                 raise
@@ -68,11 +79,11 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
     return Candidates(tuple(tables), are_chosen=False, faults=tuple(faults))
 
 
-def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
-    """Return a dataset's tables, those nearest to `root` first, without opt-outs and the tables of single cases."""
-    paths = [path for path in documents_among(root, files) if path.suffix.lower() in READABLE_ENDINGS]
-    position = {path: number for number, path in enumerate(files)} if paths else {}
-    return sorted(paths, key=lambda path: (len(path.parts), position[path]))
+def readable_tables(snapshot: Snapshot) -> list[Path]:
+    """Return a dataset's tables, the least deep first, without opt-outs and the tables of single cases."""
+    paths = [path for path in snapshot.files if path.name.lower().endswith(READABLE_ENDINGS)]
+    documents = set(documents_among(snapshot.root, snapshot.files)) if paths else set()
+    return sorted((path for path in paths if path in documents), key=lambda path: len(path.parts))
 
 
 def table_split(root: Path, path: Path) -> Split | None:

@@ -118,10 +118,10 @@ def _cases_by_cell(tables: Sequence[Table], target: str, cases: Sequence[Case]) 
     return dict(by_value)
 
 
-def selection_notices(table: Table, selection: RowSelection, cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
+def selection_notices(table: Table, selection: RowSelection, cases: Mapping[int, Case]) -> tuple[SiteFinding, ...]:
     """Warn about scans that no row selects, rows that select no scan, and columns that may be meant to select.
 
-    `cases` has the scans in the order of their positions, with their classes.
+    `cases` has the scans that the table names by their positions, with their classes.
     """
 
     def names_of(scans: Iterable[int]) -> list[str]:

@@ -22,6 +22,7 @@ from fedward_imaging.datasets.splits.patients import group_cases, with_common_pa
 from fedward_imaging.datasets.tables.columns import PERHAPS_PATIENT, columns_with
 from fedward_imaging.datasets.tables.label_table import read_label_table
 from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import TableFile
 from fedward_imaging.datasets.tables.table_reading import read_rows
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_imaging.importing.report import CannotImportError
@@ -87,14 +88,14 @@ def _with_patients_of(path: Path, folder: Path, cases: Sequence[Case]) -> list[C
     """
     index = RowIndex(folder, [replace(case, patient=None) for case in cases])
     try:
-        table = read_label_table(path, [])
+        table = read_label_table(TableFile(path), [])
         cells = (PureWindowsPath(cell).name for row in table.rows for cell in row.cells)
         if not (columns_with(table, PERHAPS_PATIENT) or any(index.find(cell, is_loose=True) for cell in cells)):
             return list(cases)
         reading = read_rows([table], index, {}, parse_description(folder, {}))
     except RefusedError as refused:
         raise _unknown_patients(path, refused.cause) from None
-    if "patients" not in reading.columns:
+    if "patients" not in reading.use.columns:
         raise _unknown_patients(path, "no column is named for the patients")
     names = group_cases(cases, None)
     before = [replace(case, patient=name) for case, name in zip(cases, names, strict=True)]

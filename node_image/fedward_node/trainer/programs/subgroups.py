@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping
 
 import fedward
-from fedward_imaging.datasets.tables.subgroups import read_subgroups
+from fedward_imaging.datasets.job_columns import read_subgroups
 from fedward_protocol.plan import Plan
 
 _log = logging.getLogger(__name__)
