@@ -11,16 +11,20 @@ and masks are taken modulo 2³². The site's weight is summed too, in one of two
 - In the fixed encoding, the only one of release 0.12, word 0 is the number of training cases. Where weights are a power
   of the cases, a last word has the weight. Values are scaled by the weights' cap, and must fit.
 
+A round's first masking in the adaptive encoding can have a `Compaction`, which omits tensors and halves words. If an
+update does not fit it, the masking is repeated in the full encoding, which is the adaptive one without a compaction.
+
 The secret sharing is our own, because `cryptography` has none and PyCryptodome shares only 16 bytes. Flower's SecAgg+
 draws its masks from a seed of 32 bits, which a hub can try out.
 """
 
 from __future__ import annotations
 
+import json
 import math
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 from cryptography.hazmat.primitives import hashes
@@ -29,13 +33,23 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from numpy.typing import NDArray
 
-from fedward_protocol.classifier import changed_rows
-from fedward_protocol.normalisation import is_transferred_as_statistic
+from fedward_protocol.classifier import changed_rows, has_exact_head
+from fedward_protocol.normalisation import is_statistic, is_transferred_as_statistic
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, BlockSource, Layout, TensorFile, Values, blocks
+from fedward_protocol.tensors import (
+    LARGEST_COMPONENT_VOTES,
+    BlockSource,
+    Layout,
+    TensorFile,
+    TensorSpec,
+    Values,
+    blocks,
+)
+from fedward_protocol.tied_tensors import read_aliases
+from fedward_protocol.wire import federation_pb2 as pb
 
 Words = NDArray[np.uint32]
 
@@ -52,7 +66,13 @@ SHARE_NBYTES = 66
 """The length of one share of a secret."""
 WEIGHT_NBYTES = 32
 """The length of a masked weight. Any real sum leaves its upper half empty, which shows that the masks cancel out."""
+MAX_NARROWING = 16
+"""The most bits by which the range of a narrow tensor can shrink. Its words are then as fine as full ones."""
 
+_MIN_NARROW_SIZE = 1024
+"""The largest change in a smaller tensor varies too much from round to round to set a range."""
+_LOWER_HALF = np.uint32(0xFFFF)
+_UPPER_HALF = ~_LOWER_HALF
 _WEIGHT_UNIT = 2.0**-32
 _WEIGHT_MODULUS = 1 << (8 * WEIGHT_NBYTES)
 _WORD_OF_WEIGHT = 2**66
@@ -66,6 +86,52 @@ _HEADROOM = 3
 """A tensor's fixed-point range is about 2 to this power times the tensor's largest magnitude."""
 _USUAL_SHARE_OF_CAP = 1 / 32
 """The training cases of a usual site, as a share of the cap."""
+
+
+@dataclass(frozen=True, slots=True)
+class Compaction:
+    """What the hub expects of a round's updates, so that they take fewer bytes. An empty one is the full encoding.
+
+    Attributes:
+        tied: Aliases in the model's header that change as their tensors do. They are omitted.
+        unchanged: Tensors whose words would all be zero. They are omitted.
+        narrow: Tensors that use only the upper half of each word, with the bits by which their ranges shrink.
+    """
+
+    tied: frozenset[str] = frozenset()
+    unchanged: frozenset[str] = frozenset()
+    narrow: Mapping[str, int] = field(default_factory=dict)
+
+    @classmethod
+    def read(cls, message: pb.Compaction) -> Compaction:
+        return cls(frozenset(message.tied), frozenset(message.unchanged), dict(message.narrow))
+
+    def message(self) -> pb.Compaction:
+        return pb.Compaction(tied=sorted(self.tied), unchanged=sorted(self.unchanged), narrow=self.narrow)
+
+    def __bool__(self) -> bool:
+        return bool(self.tied or self.unchanged or self.narrow)
+
+    def canonical(self) -> bytes:
+        """Return bytes that are equal only for equal compactions."""
+        return json.dumps([sorted(self.tied), sorted(self.unchanged), sorted(self.narrow.items())]).encode()
+
+
+FULL = Compaction()
+
+
+def can_be_narrow(tensor: TensorSpec) -> bool:
+    """Return whether a job with narrow words uses them for this tensor."""
+    return tensor.size >= _MIN_NARROW_SIZE and not is_statistic(tensor.name)
+
+
+def can_be_unchanged(plan: Plan, name: str) -> bool:
+    """Return whether a tensor that has not changed so far is expected to stay so."""
+    private = plan.training.differential_privacy
+    if has_exact_head(plan) or (private and private.centering_rounds):
+        return False  # a linear head begins to train only after the statistics of its features
+    # Omitting these would also show which sites have enough patients to send them.
+    return name not in (*PROFILES, LARGEST_COMPONENT_VOTES)
 
 
 def reference_weight(plan: Plan, *, is_adaptive: bool) -> float:
@@ -83,13 +149,15 @@ def round_context(plan: Plan, attempt: int, round_number: int, repeat: int = 0) 
     return b"fedward secure aggregation 1\n" + plan.digest() + f"{masking}\n".encode()
 
 
-def update_context(context: bytes, model_digest: bytes, ranges: Sequence[int], *, is_adaptive: bool) -> bytes:
+def update_context(
+    context: bytes, model_digest: bytes, ranges: Sequence[int], *, is_adaptive: bool, compaction: Compaction = FULL
+) -> bytes:
     """Extend a round's `context` by the model's digest and the fixed-point ranges, for deriving pairwise masks.
 
-    Masks then cancel only between sites that received the same model and ranges. Otherwise the hub could send different
-    ones, so that only one site's update is not zero.
+    Masks then cancel only between sites that received the same model, ranges and compaction. Otherwise the hub could
+    send different ones, so that only one site's update is not zero.
     """
-    encoding = b"adaptive" if is_adaptive else b""
+    encoding = b"adaptive" + compaction.canonical() if is_adaptive else b""
     return context + model_digest + str(list(ranges)).encode() + encoding
 
 
@@ -139,9 +207,17 @@ class Mask:
     key: bytes
     is_negative: bool = False
 
-    def add_to(self, words: Words, first: int) -> None:
+    def add_to(self, words: Words, first: int, *, is_narrow: bool = False) -> None:
         """Apply the mask in place to `words`, the part of the vector that begins at the index `first`."""
-        (np.subtract if self.is_negative else np.add)(words, self._words(first, words.size), out=words)
+        stream = self._words(first, words.size)
+        if is_narrow:
+            stream = stream & _UPPER_HALF
+        (np.subtract if self.is_negative else np.add)(words, stream, out=words)
+
+    def round_to_upper_half(self, words: Words, first: int) -> None:
+        """Round `words` in place at random, so that a small site's values count on average even below one step."""
+        words += self._words(first, words.size) & _LOWER_HALF
+        words &= _UPPER_HALF
 
     @property
     def of_weight(self) -> int:
@@ -153,6 +229,11 @@ class Mask:
         block, skipped = divmod(first, _WORDS_PER_BLOCK)
         stream = Cipher(algorithms.AES128(self.key), modes.CTR(block.to_bytes(16))).encryptor()
         return np.frombuffer(stream.update(bytes(4 * (skipped + count))), "<u4")[skipped:]
+
+
+def rounding_stream(plan: Plan, site: str, round_number: int) -> Mask:
+    """Return the random numbers that round a site's narrow words. They are no secret, and a rerun gets the same."""
+    return Mask(derive(f"{plan.seed}/{site}/{round_number}".encode(), b"rounding"))
 
 
 def mask_weight(weight: float, masks: Iterable[Mask]) -> bytes:
@@ -231,6 +312,15 @@ def resolution(plan: Plan, exponent: int) -> float:
     return 2.0 ** (exponent - 31) * len(plan.training_sites)
 
 
+def largest_changes(update: BlockSource, model: Layout) -> dict[str, float]:
+    """Return the largest magnitude in each tensor of a finite update."""
+    peaks = dict.fromkeys(model.offsets, 0.0)
+    for name, start, stop in blocks(model):
+        values = update.read(name, start, stop)
+        peaks[name] = max(peaks[name], float(values.max()), -float(values.min()))
+    return peaks
+
+
 class FixedPoint:
     """Converts an update's values to and from 32-bit integers, scaled so that their sum over all sites cannot overflow.
 
@@ -241,10 +331,17 @@ class FixedPoint:
     """
 
     def __init__(
-        self, plan: Plan, layout: Layout, ranges: Sequence[int], *, is_adaptive: bool, weight_factor: float = 1.0
+        self,
+        plan: Plan,
+        layout: Layout,
+        ranges: Sequence[int],
+        *,
+        is_adaptive: bool,
+        weight_factor: float = 1.0,
+        compaction: Compaction = FULL,
     ) -> None:
+        self.compaction = compaction
         self._weight_factor = weight_factor
-        self._layout = layout
         self._sites = len(plan.training_sites)
         self._rule = plan.aggregation
         self._reference_weight = reference_weight(plan, is_adaptive=is_adaptive)
@@ -274,18 +371,47 @@ class FixedPoint:
         """Return the share of the integers' range that sites with this sum of weights use for their values."""
         return weight / (self._reference_weight * self._sites)
 
-    def missing_bits(self, update: BlockSource, samples: int) -> dict[str, int]:
-        """Return the tensors of a finite update that do not fit, with the bits by which their ranges must grow."""
-        missing: dict[str, int] = {}
-        for name, start, stop in blocks(self._layout):
-            values = update.read(name, start, stop)
-            peak = max(float(values.max()), -float(values.min()))
-            # The margin allows for the rounding of float32 in `encode`.
-            excess = peak * self._factor(name, samples) / self._limit * (1 + 2**-20)
+    def missing_bits(self, peaks: Mapping[str, float], samples: int) -> dict[str, int]:
+        """Return the tensors that do not fit the full encoding, with the bits by which their ranges must grow.
+
+        `peaks` are an update's `largest_changes`.
+        """
+        missing = {}
+        for name, peak in peaks.items():
+            excess = self._largest_word(name, peak, samples) / self._limit
             if excess > 1:
-                bits = WIDENING_STEP * math.ceil(math.log2(excess) / WIDENING_STEP)
-                missing[name] = max(bits, missing.get(name, 0))
+                missing[name] = WIDENING_STEP * math.ceil(math.log2(excess) / WIDENING_STEP)
         return missing
+
+    def fits_compaction(self, update: BlockSource, model: Layout, peaks: Mapping[str, float], samples: int) -> bool:
+        """Return whether the compaction omits nothing of an update, and the sum of its narrow words cannot overflow."""
+        compaction = self.compaction
+        aliases = read_aliases(model)
+        for name, peak in peaks.items():
+            largest = self._largest_word(name, peak, samples)
+            if name in compaction.unchanged and largest >= 0.5:
+                return False
+            if name in compaction.narrow and largest * self._narrowing(name) > self._limit_of(name):
+                return False
+        for name, start, stop in blocks(model):
+            if name not in compaction.tied:
+                continue
+            if name not in aliases:
+                return False
+            if not np.array_equal(update.read(name, start, stop), update.read(aliases[name], start, stop)):
+                return False
+        return True
+
+    def _largest_word(self, name: str, peak: float, samples: int) -> float:
+        # The margin allows for the rounding of float32 in `encode`.
+        return peak * self._factor(name, samples) * (1 + 2**-20)
+
+    def _narrowing(self, name: str) -> float:
+        return 2.0 ** self.compaction.narrow.get(name, 0)
+
+    def _limit_of(self, name: str) -> float:
+        """Return the largest word of one site. A narrow one may still be rounded away from zero."""
+        return self._limit - 2**16 if name in self.compaction.narrow else self._limit
 
     def _factor(self, name: str, samples: int) -> float:
         return self._rule.weight_of(samples) * self._weight_factor / self._reference_weight / self._units[name]
@@ -296,8 +422,9 @@ class FixedPoint:
         Raises:
             RefusedError: FILTER_FAILED, the sum could overflow.
         """
-        scaled = values * np.float32(self._factor(name, samples))
-        if not -self._limit <= scaled.min() <= scaled.max() <= self._limit:
+        scaled = values * np.float32(self._factor(name, samples) * self._narrowing(name))
+        limit = self._limit_of(name)
+        if not -limit <= scaled.min() <= scaled.max() <= limit:
             detail = f"{name} contains NaN or changes by more than can be added up; lower training.optimizer.lr, start "
             detail += "from trained weights, or exclude the tensor with a filter"
             raise RefusedError(Reason.FILTER_FAILED, detail)
@@ -309,7 +436,8 @@ class FixedPoint:
 
         `samples` is the sum of the sites' weights.
         """
-        return total.view(np.int32) * np.float32(self._units[name] * self._reference_weight / samples)
+        unit = self._units[name] / self._narrowing(name)
+        return total.view(np.int32) * np.float32(unit * self._reference_weight / samples)
 
 
 def sent_spans(plan: Plan, layout: Layout, round_number: int) -> dict[str, range]:
@@ -338,8 +466,8 @@ def word(number: int) -> Words:
     return np.array([number], np.uint32)
 
 
-def apply_masks(masks: Iterable[Mask], words: Words, first: int) -> Words:
+def apply_masks(masks: Iterable[Mask], words: Words, first: int, *, is_narrow: bool = False) -> Words:
     """Apply all `masks` in place to `words`, the part of an encoded update that begins at the index `first`."""
     for mask in masks:
-        mask.add_to(words, first)
+        mask.add_to(words, first, is_narrow=is_narrow)
     return words

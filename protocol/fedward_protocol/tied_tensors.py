@@ -44,13 +44,18 @@ def read_aliases(model: Layout) -> dict[str, str]:
     return aliases
 
 
+def shared_aliases(model: Layout, settings: Model) -> dict[str, str]:
+    """Return the aliases whose tensor an update has under the other name."""
+    unshared = unshared_tensors(model, settings)
+    return {alias: name for alias, name in read_aliases(model).items() if name not in unshared}
+
+
 def unsent_aliases(model: Layout, settings: Model) -> dict[str, str]:
-    """Return the aliases that a masked update can omit, because it has their tensor under the other name."""
+    """Return the aliases that every masked update omits, without a check that they are still tied."""
     if not settings.is_built_in:
         # A researcher's code may untie parameters in any round, and the hub cannot see that through the masks.
         return {}
-    unshared = unshared_tensors(model, settings)
-    return {alias: name for alias, name in read_aliases(model).items() if name not in unshared}
+    return shared_aliases(model, settings)
 
 
 def count_parameters(model: Layout) -> int:

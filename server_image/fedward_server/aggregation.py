@@ -37,7 +37,7 @@ from fedward_protocol.profiles import PROFILES, SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import BlockSource, Layout, TensorFile, Values, blocks, writing
 from fedward_server.clipping import mark_clipped
-from fedward_server.events import Measure, UpdateArrived
+from fedward_server.events import Changes, Measure, UpdateArrived
 from fedward_server.models import Models
 from fedward_server.screening import Directions, screen, trained_tensors
 from fedward_server.state import JobState
@@ -276,13 +276,14 @@ class Aggregated:
 
     `model` is the digest of the new global model. By site, `shares` has the update's weight in the aggregate, and
     `measures` its L2 norm and its cosine similarity to the other updates. With secure aggregation, only
-    `total_weight` is known: the sum of the sites' weights.
+    `total_weight`, the sum of the sites' weights, and the `changes` of their sums are known.
     """
 
     model: FileDigest
     shares: dict[str, float]
     measures: dict[str, Measure] = field(default_factory=dict)
     total_weight: float = 0.0
+    changes: Changes | None = None
 
 
 def check_enough(rule: Aggregation, updates: int) -> None:
@@ -389,12 +390,11 @@ def aggregate_round(
     measures = mark_clipped(screen(arrivals, state.conducts, plan, model_norm), arrivals, state)
     refused = {site for site, measure in measures.items() if measure.is_refused}
 
-    total_weight = 0.0
+    mean = None
     if state.masking is not None and state.latest is not None:
         # Secure aggregation reveals only the weighted mean, which stands in for all updates.
         mean = UnmaskedMean(plan, state.masking, arrived, model, state.latest.digest)
         updates = [Update("", mean, 1.0)]
-        total_weight = mean.weight
     else:
         accepted = [(update, path) for update, path in arrived if update.site not in refused]
         updates = [_open_weighted(update, path, model.layout, plan) for update, path in accepted]
@@ -422,7 +422,9 @@ def aggregate_round(
         moments_out=models.moment_paths(round_number, moment_count),
         witness=directions.take if measures else None,
     )
-    return replace(made, measures=directions.add_to(measures, made.shares), total_weight=total_weight)
+    if mean is not None:
+        made = replace(made, total_weight=mean.weight, changes=mean.changes())
+    return replace(made, measures=directions.add_to(measures, made.shares))
 
 
 def _open_weighted(update: UpdateArrived, path: Path, layout: Layout, plan: Plan) -> Update:

@@ -117,7 +117,11 @@ class Attendance:
                     if instruction.HasField("abort"):
                         return
                     continue
-                step = masking_step(job.state, session.site, await job.exponents(), job.aliases)
+                state = job.state  # it may change while the ranges are computed
+                exponents, compaction = await job.encoding(state)
+                if job.state.masking is not state.masking:
+                    continue
+                step = masking_step(job.state, session.site, exponents, job.aliases, compaction)
                 if step is not None and step != masked:
                     yield step
                     masked = step

@@ -340,7 +340,7 @@ def _before_unmasking(state: JobState, now: float) -> events.UpdatesRefused | ev
         asked = update.masking.missing_bits if update.masking else {}
         for name, bits in asked.items():
             missing_bits[name] = max(bits, missing_bits.get(name, 0))
-    if missing_bits:
+    if missing_bits or any(update.masking and update.masking.needs_full_encoding for update in updates):
         return events.MaskingRepeated(at=now, round=state.round, missing_bits=missing_bits)
     return None
 

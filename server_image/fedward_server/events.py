@@ -58,6 +58,16 @@ class MaskingReport(Record):
     weight: bytes
     norm: float | None = None
     missing_bits: Mapping[str, int] = Field({}, exclude_if=lambda value: not value)
+    needs_full_encoding: bool = Field(False, exclude_if=lambda value: not value)
+
+
+class Changes(Record):
+    """What the sums of a job's masked updates have shown so far. It sets the next round's compaction."""
+
+    ranges: tuple[int | None, ...]
+    """For each tensor of an update, the exponent of the range that a site needs; None if it has never changed."""
+    untied: tuple[str, ...] = ()
+    """The aliases in the model's header that have not always changed as their tensors have."""
 
 
 class Model(Record):
@@ -207,7 +217,7 @@ class MaskingStepClosed(Event):
 
 
 class MaskingRepeated(Event):
-    """An update does not fit its ranges, so the sites that have sent one mask it again, with fresh keys."""
+    """An update does not fit, so the sites that have sent one mask it again, with fresh keys and the full encoding."""
 
     kind: Literal["MaskingRepeated"] = "MaskingRepeated"
     round: int
@@ -278,6 +288,8 @@ class ModelMade(Event):
     """With secure aggregation, the L2 norm of the model's trained weights, against which updates are screened."""
     total_weight: float = Field(0.0, exclude_if=lambda value: not value)
     """With secure aggregation, the sum of the sites' weights, which sets the next round's ranges."""
+    changes: Changes | None = Field(None, exclude_if=lambda value: value is None)
+    """Only after a masked round in the adaptive encoding."""
 
 
 class BudgetsSpent(Event):

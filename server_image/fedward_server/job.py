@@ -16,6 +16,7 @@ from fedward_protocol.classifier import fallback_round
 from fedward_protocol.normalisation import norm_of
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.secure_aggregation import FULL, Compaction
 from fedward_protocol.tensors import Layout, TensorFile
 from fedward_protocol.tied_tensors import unsent_aliases
 from fedward_server import events
@@ -73,7 +74,7 @@ class Job:
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
         self._aliases: Sequence[str] | None = None
-        self._exponents: tuple[tuple[int, int, int, events.MaskingRules] | None, Sequence[int]] = (None, ())
+        self._encodings: dict[tuple[int, int, int, events.MaskingRules], tuple[Sequence[int], Compaction]] = {}
 
     @property
     def plan(self) -> Plan:
@@ -100,21 +101,21 @@ class Job:
             self._aliases = sorted(unsent_aliases(self.layout, self.plan.model))
         return self._aliases or ()
 
-    async def exponents(self) -> Sequence[int]:
-        """Return for each tensor the exponent e, such that secure aggregation can encode its update within ±2^e.
+    async def encoding(self, state: JobState) -> tuple[Sequence[int], Compaction]:
+        """Return the exponent of each tensor's fixed-point range, and the compaction of the masked updates.
 
-        The result is empty unless the round is at the step in which the sites send their masked updates.
+        Both are empty unless the round is at the step in which the sites send their masked updates.
         """
-        masking = self.state.masking
-        model = self.state.latest
+        masking = state.masking
+        model = state.latest
         if masking is None or masking.step != Step.MASK or model is None:
-            return ()
-        key = (self.state.attempt, model.round, masking.repeat, masking.rules)
-        if self._exponents[0] != key:
+            return (), FULL
+        key = (state.attempt, model.round, masking.repeat, masking.rules)
+        if key not in self._encodings:
             path = self.models.path(model.round)
             ranges = await asyncio.to_thread(lambda: masking.exponents(TensorFile(path), self.plan))
-            self._exponents = (key, ranges)
-        return self._exponents[1]
+            self._encodings = {key: (ranges, masking.compaction(self.layout, self.plan, ranges))}
+        return self._encodings[key]
 
     async def record(self, make_event: Callable[[JobState, float], events.AnyEvent | None]) -> None:
         """Record an event durably, then apply it to the state.
@@ -239,9 +240,8 @@ class Job:
         seconds = self.clock.now() - started
         event = partial(events.ModelMade, model=model, seconds=seconds, shares=made.shares, measures=made.measures)
         is_fallback = closed.round == fallback_round(self.plan)
-        await self.record(
-            lambda _, now: event(at=now, is_fallback=is_fallback, norm=norm, total_weight=made.total_weight)
-        )
+        event = partial(event, is_fallback=is_fallback, norm=norm, total_weight=made.total_weight, changes=made.changes)
+        await self.record(lambda _, now: event(at=now))
         for site, measure in made.measures.items():
             if measure.is_refused:
                 log.warning("update refused", extra={"site": site, "round": closed.round, "norm": measure.norm})

@@ -176,7 +176,10 @@ def check_masking_report(header: pb.UpdateHeader, state: JobState, model: Layout
     report = header.masking
     if not 0 <= report.norm < math.inf:
         raise RefusedError(Reason.MALFORMED, f"a norm of {report.norm}")
-    if not report.missing_bits and len(report.weight) != secagg.WEIGHT_NBYTES:
+    if report.needs_full_encoding and not (state.masking and state.masking.can_be_compact):
+        raise RefusedError(Reason.MALFORMED, "the round has the full encoding already")
+    has_values = not (report.missing_bits or report.needs_full_encoding)
+    if has_values and len(report.weight) != secagg.WEIGHT_NBYTES:
         raise RefusedError(Reason.MALFORMED, f"a masked weight of {len(report.weight)} bytes")
     if report.missing_bits and report.repeat >= secagg.MAX_REPEATS:
         raise RefusedError(Reason.MALFORMED, "the round's masking cannot be repeated any more")
@@ -241,7 +244,12 @@ def read_masking_report(header: pb.UpdateHeader) -> events.MaskingReport | None:
         return None
     report = header.masking
     norm = report.norm if report.HasField("norm") else None
-    return events.MaskingReport(weight=report.weight, norm=norm, missing_bits=dict(report.missing_bits))
+    return events.MaskingReport(
+        weight=report.weight,
+        norm=norm,
+        missing_bits=dict(report.missing_bits),
+        needs_full_encoding=report.needs_full_encoding,
+    )
 
 
 def model_ref(model: events.Model) -> pb.ModelRef:
@@ -328,7 +336,11 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
 
 
 def masking_step(
-    state: JobState, site: str, exponents: Sequence[int], aliases: Sequence[str] = ()
+    state: JobState,
+    site: str,
+    exponents: Sequence[int],
+    aliases: Sequence[str] = (),
+    compaction: secagg.Compaction = secagg.FULL,
 ) -> pb.HubMessage | None:
     """Return the step of secure aggregation that the site's gateway must answer; None if no answer is due."""
     masking = state.masking
@@ -348,6 +360,8 @@ def masking_step(
         step.exponents.extend(exponents)
         step.aliases.extend(aliases)
         step.encoding = Step.ADAPTIVE if masking.is_adaptive else Step.FIXED
+        if compaction:
+            step.compaction.CopyFrom(compaction.message())
     return pb.HubMessage(masking=step)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -15,10 +15,11 @@ from fedward_protocol.members import Members
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
-from fedward_protocol.secure_aggregation import exponents, headroom_for_sum
-from fedward_protocol.tensors import TensorFile
+from fedward_protocol.secure_aggregation import FULL, Compaction, exponents, headroom_for_sum
+from fedward_protocol.tensors import Layout, TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
+from fedward_server.compaction import choose_compaction
 from fedward_server.screening import Conduct
 from fedward_server.selection import Selection
 
@@ -117,6 +118,9 @@ class Masking:
     rules: events.MaskingRules = events.MASKING_RULES
     """The rules of the event that has opened the step in which the sites mask their updates."""
     last_total_weight: float = 0.0
+    changes: events.Changes | None = None
+    """What the earlier rounds' sums have shown."""
+    tries_compaction: bool = False
     repeat: int = 0
     """How often the round's masking has begun again."""
     added_bits: Mapping[str, int] = field(default_factory=dict)
@@ -146,6 +150,14 @@ class Masking:
         names = (spec.name for spec in model.layout.encoded("fp32").specs)
         return [bits + headroom + self.added_bits.get(name, 0) for name, bits in zip(names, ranges, strict=True)]
 
+    @property
+    def can_be_compact(self) -> bool:
+        return self.tries_compaction and self.is_adaptive and self.repeat == 0
+
+    def compaction(self, model: Layout, plan: Plan, ranges: Sequence[int]) -> Compaction:
+        """Return the compaction that the sites receive with these `exponents`."""
+        return choose_compaction(plan, model, ranges, self.changes) if self.can_be_compact else FULL
+
     def received(self, step: int) -> dict[str, bytes]:
         """Return the message that each site has sent in a step of the secure aggregation, by site."""
         return {site: post.data for site, post in self.posts.get(step, {}).items()}
@@ -163,7 +175,7 @@ class Masking:
         return replace(opened, rules=closed.rules)
 
     def repeated(self, event: events.MaskingRepeated, absent: frozenset[str]) -> Masking:
-        """Return a copy of this state in which the first step is open again, for wider ranges."""
+        """Return a copy of this state in which the first step is open again, for the full encoding."""
         added_bits = dict(self.added_bits)
         for name, bits in event.missing_bits.items():
             added_bits[name] = added_bits.get(name, 0) + bits
@@ -246,7 +258,10 @@ class JobState:
     """The round of the last model that any site has scored."""
     model_norm: float | None = None
     total_weight: float = 0.0
-    """With secure aggregation, these two are those that were recorded with the latest model."""
+    changes: events.Changes | None = None
+    """With secure aggregation, these three are those that were recorded with the latest model."""
+    repeated_rounds: frozenset[int] = frozenset()
+    """The rounds whose masking has begun again."""
 
     @property
     def best_sites(self) -> ModelSites:

@@ -15,6 +15,7 @@ from fedward_protocol.scores.overall import WITHHELD, awaits_first_score, is_out
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
+from fedward_server.compaction import tries_compaction
 from fedward_server.scores import Evaluated, combine, has_score, thresholds
 from fedward_server.screening import Conduct
 from fedward_server.selection import Attendance, Candidate, Selection
@@ -104,7 +105,13 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
 def _start_masking(state: JobState) -> JobState:
     """Start the secure aggregation of a round that has just opened."""
     if state.plan.aggregation.is_secure and state.phase is Phase.TRAINING:
-        return replace(state, masking=Masking(state.opened_at, last_total_weight=state.total_weight))
+        masking = Masking(
+            state.opened_at,
+            last_total_weight=state.total_weight,
+            changes=state.changes,
+            tries_compaction=tries_compaction(state.plan, state.round, state.repeated_rounds),
+        )
+        return replace(state, masking=masking)
     return replace(state, masking=None)
 
 
@@ -116,7 +123,9 @@ def _repeat_masking(state: JobState, event: events.MaskingRepeated) -> JobState:
     for name in state.arrivals:
         # Two requests for wider ranges have the same empty file, and the second must not count as a retry.
         sites[name] = replace(sites[name], receipt=None)
-    return replace(state, sites=sites, arrivals={}, masking=state.masking.repeated(event, absent))
+    masking = state.masking.repeated(event, absent)
+    repeated_rounds = state.repeated_rounds | {event.round}
+    return replace(state, sites=sites, arrivals={}, masking=masking, repeated_rounds=repeated_rounds)
 
 
 def _refuse_updates(state: JobState, event: events.UpdatesRefused) -> JobState:
@@ -280,7 +289,7 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
 
     selection = state.selection.with_model(event, counted, state.plan, state.dismissed_sites)
     state = _with_selection(replace(state, latest=event.model, previous=state.latest), selection)
-    state = replace(state, model_norm=event.norm, total_weight=event.total_weight)
+    state = replace(state, model_norm=event.norm, total_weight=event.total_weight, changes=event.changes)
     if selection.best is None:
         state = replace(state, best_thresholds={}, held_out={})
     if event.model.round == 0:

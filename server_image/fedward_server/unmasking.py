@@ -12,10 +12,11 @@ from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.normalisation import is_variance
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import TensorFile, Values
-from fedward_protocol.tied_tensors import unsent_aliases
+from fedward_protocol.tensors import TensorFile, Values, blocks
+from fedward_protocol.tied_tensors import read_aliases, unsent_aliases
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
+from fedward_server.compaction import changes_after, checked_aliases
 from fedward_server.state import Masking
 
 Step = pb.MaskingStep
@@ -46,15 +47,22 @@ class UnmaskedMean:
         model: TensorFile,
         digest: bytes,
     ) -> None:
+        self._plan = plan
+        self._masking = masking
         self._model = model
-        self._aliases = unsent_aliases(model.layout, plan.model)
+        self._peaks: dict[str, float] = {}
         self._files = [open_update(path, model.layout, "fp32") for _, path in arrived]
         ranges = masking.exponents(model, plan)
-        self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges, is_adaptive=masking.is_adaptive)
+        compaction = masking.compaction(model.layout, plan, ranges)
+        self._numbers = secagg.FixedPoint(
+            plan, model.layout.encoded("fp32"), ranges, is_adaptive=masking.is_adaptive, compaction=compaction
+        )
+        tied = {alias: name for alias, name in read_aliases(model.layout).items() if alias in compaction.tied}
+        self._aliases = unsent_aliases(model.layout, plan.model) | tied
         first = arrived[0][0]
         self._spans = secagg.sent_spans(plan, model.layout, first.round) if masking.is_adaptive else {}
         context = secagg.round_context(plan, first.attempt, first.round, masking.repeat)
-        shared = secagg.update_context(context, digest, ranges, is_adaptive=masking.is_adaptive)
+        shared = secagg.update_context(context, digest, ranges, is_adaptive=masking.is_adaptive, compaction=compaction)
         try:
             self._masks = _masks_of_sum(plan, masking, {update.site for update, _ in arrived}, context, shared)
         except (ValueError, KeyError) as error:
@@ -97,17 +105,36 @@ class UnmaskedMean:
         """Return the mean of elements start…stop of a tensor."""
         # Only some stored updates of an open round hold an alias, so its masks do not cancel out.
         name = self._aliases.get(name, name)
+        compaction = self._numbers.compaction
+        if name in compaction.unchanged:
+            return np.zeros(stop - start, np.float32)
         total = np.zeros(stop - start, np.uint32)
         for file in self._files:
             total += file.read(name, start, stop).view(np.uint32)
-        secagg.apply_masks(self._masks, total, self._numbers.word(name, start))
+        secagg.apply_masks(self._masks, total, self._numbers.word(name, start), is_narrow=name in compaction.narrow)
         mean = secagg.within_span(self._numbers.decode(name, total, self.weight), start, self._spans.get(name))
         if is_variance(name):
             # Rounding must not take a variance of nearly zero below it, where batch normalisation gives NaN.
             lowest = -self._model.read(name, start, stop)
             largest_error = self._numbers.decode(name, secagg.word(len(self._files)), self.weight)
             np.maximum(mean, lowest, out=mean, where=mean > lowest - largest_error)
+        self._peaks[name] = max(self._peaks.get(name, 0.0), float(mean.max()), -float(mean.min()))
         return mean
+
+    def changes(self) -> events.Changes | None:
+        """Return the record of the job's changes with this round added. Call it once all tensors have been read."""
+        if not self._masking.is_adaptive:
+            return None
+        layout = self._model.layout
+        before = self._masking.changes
+        aliases = checked_aliases(self._plan, layout, before)
+        untied = set()
+        for name, start, stop in blocks(layout):
+            was_sent = name in aliases and name not in self._aliases
+            if was_sent and not np.array_equal(self.read(name, start, stop), self.read(aliases[name], start, stop)):
+                untied.add(name)
+        peaks = {name: self.weight * self._peaks.get(self._aliases.get(name, name), 0.0) for name in layout.offsets}
+        return changes_after(self._plan, layout, before, peaks, untied)
 
 
 def _masks_of_sum(plan: Plan, masking: Masking, arrived: set[str], context: bytes, shared: bytes) -> list[secagg.Mask]:

@@ -95,14 +95,16 @@ def test_an_image_of_the_last_release_takes_part_in_a_repeated_masking(tmp_path)
     assert "MaskingRepeated" in {event.kind for event in read_events(model.parents[1] / "journal.db")}
 
 
-def test_a_secure_job_counts_a_tied_tensor_once_and_downloads_it_once_in_int8(tmp_path):
-    settings = (*SETTINGS, "aggregation.secure=true", "transport.encoding=int8", "model.trainable=[head, tied, late]")
+def test_a_secure_job_in_int8_exchanges_only_its_changed_tensors(tmp_path):
+    settings = (*SETTINGS, "aggregation.secure=true", "transport.encoding=int8")
     result = federate(tmp_path, overrides=settings, program=PROGRAM)
     check_model(tmp_path / "out/model.safetensors", SITES, tolerance=1e-3)
     assert result.model.parameters == 23 * HEAD
     second = next(each for each in read_rounds(tmp_path / "out") if each.round == 2)
-    assert second.nbytes_up == pytest.approx(3 * HEAD_NBYTES, rel=0.01)
+    assert second.nbytes_up == pytest.approx(HEAD_NBYTES / 2, rel=0.01)
     assert second.nbytes_down == pytest.approx(HEAD_NBYTES / 4, rel=0.03)
+    history = read_events(Folder(tmp_path / "out").aggregator / "journal.db")
+    assert [event.round for event in history if event.kind == "MaskingRepeated"] == [3]  # which unfreezes a tensor
 
 
 def test_a_secure_program_may_untie_parameters_after_it_has_connected(tmp_path):

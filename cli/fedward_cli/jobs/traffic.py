@@ -16,12 +16,13 @@ from fedward_protocol.classifier import SOLVER_MEMORY, changed_rows
 from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
 from fedward_protocol.encodings.patches import MOST_CHANGED
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
+from fedward_protocol.narrow_words import has_narrow_words
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
 from fedward_protocol.plan.transport import is_rounded
-from fedward_protocol.secure_aggregation import sent_spans
+from fedward_protocol.secure_aggregation import can_be_narrow, can_be_unchanged, sent_spans
 from fedward_protocol.tensors import Layout, blocks
-from fedward_protocol.tied_tensors import unsent_aliases
+from fedward_protocol.tied_tensors import shared_aliases, unsent_aliases
 
 Shares = dict[str, float]
 """The fraction of non-zero values in each tensor, by tensor name. Tensors that are all zero are left out."""
@@ -63,20 +64,21 @@ def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filte
     chains = _chains(plan, required)
     updates = [_update(plan, model, filters) for filters in chains]
     noisy = [any(isinstance(each, GaussianNoise | SparseVector) for each in filters) for filters in chains]
-    shared = layout.offsets.keys() - unshared_tensors(layout, plan.model)
     has_noisy_copies = any(noisy)
     if plan.aggregation.is_secure:
-        unsent = unsent_aliases(layout, plan.model).keys()
-        spans = sent_spans(plan, layout, round_number=2)
-        values = sum(len(spans[name]) if name in spans else layout.spec(name).size for name in shared - unsent)
-        uploads = [4 * values] * len(chains)
-        if unsent:
+        first, later = _masked_nbytes(plan, layout, updates, has_noise=has_noisy_copies)
+        first_uploads = [first] * len(chains)
+        uploads = [later] * len(chains)
+        if unsent_aliases(layout, plan.model):
             has_noisy_copies = False  # the hub gives each alias the values of its tensor
     else:
         encoding = plan.transport.encoding
         uploads = [_nbytes(model, each, encoding, has_noise=noise) for each, noise in zip(updates, noisy, strict=True)]
+        first_uploads = uploads
     download = _download(plan, model, updates, has_noise=has_noisy_copies)
     total = len(plan.sites) * layout.nbytes + plan.rounds.count * sum(upload + download for upload in uploads)
+    if plan.rounds.count:
+        total += sum(first_uploads) - sum(uploads)
     section = {
         "firstModel": decimal(layout.nbytes),
         "uploadPerSiteAndRound": decimal(max(uploads, default=0)),
@@ -85,8 +87,6 @@ def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filte
     }
     if warning := noise_warning(plan, model, required):
         section["warning"] = str(warning)  # YAML takes no subclass of str
-    elif plan.aggregation.is_secure and (undeclared := model.frozen & shared):
-        section["warning"] = str(_frozen_warning("secure aggregation sends", undeclared))
     return section
 
 
@@ -94,11 +94,28 @@ def noise_warning(plan: Plan, model: FirstModel, required: Mapping[str, Sequence
     """Return a warning if the noise of any site's filters reaches tensors that the program has frozen."""
     changed = {name for filters in _chains(plan, required) for name in _update(plan, model, filters)}
     noisy = model.frozen & changed
-    return _frozen_warning("noise changes", noisy) if noisy and plan.rounds.count else None
+    if not noisy or not plan.rounds.count:
+        return None
+    return Advice(f"noise changes frozen tensors such as {min(noisy)}", "name the others in model.trainable")
 
 
-def _frozen_warning(effect: str, names: frozenset[str]) -> str:
-    return Advice(f"{effect} frozen tensors such as {min(names)}", "name the others in model.trainable")
+def _masked_nbytes(plan: Plan, layout: Layout, updates: Sequence[Shares], *, has_noise: bool) -> tuple[int, int]:
+    """Return the bytes of a masked upload in the first round, and in a later one."""
+    sent = layout.offsets.keys() - unshared_tensors(layout, plan.model)
+    # Noise unties a program's tensors, because each copy gets its own.
+    aliases = unsent_aliases if has_noise else shared_aliases
+    sent -= aliases(layout, plan.model).keys()
+    spans = sent_spans(plan, layout, round_number=2)
+    is_narrow = has_narrow_words(plan)
+    first = 0
+    later = 0
+    for name in sent:
+        spec = layout.spec(name)
+        size = len(spans[name]) if name in spans else spec.size
+        first += 4 * size
+        if any(name in update for update in updates) or not can_be_unchanged(plan, name):
+            later += size * (2 if is_narrow and can_be_narrow(spec) else 4)
+    return first, later
 
 
 def _chains(plan: Plan, required: Mapping[str, Sequence[Filter]]) -> list[tuple[Filter, ...]]:

@@ -256,8 +256,9 @@ def _subgroups(account: Account, groups: str) -> Leaving:
 
 def _magnitudes(plan: Plan) -> Iterator[Leaving]:
     if plan.aggregation.is_secure and not shared_noise.settings_of(plan):
-        what = "Order of magnitude of the update, and of any layer's change that is too large for masking"
-        yield Leaving(what, "with each update", "rounded", ("rounded_norm", "missing_bits"), plan.rounds.count)
+        what = "Order of magnitude of the update and of any very large change, and whether it fits compact masks"
+        facts = ("rounded_norm", "missing_bits", "needs_full_encoding")
+        yield Leaving(what, "with each update", "rounded", facts, plan.rounds.count)
 
 
 def _protection_of_updates(account: Account) -> str:

@@ -34,6 +34,7 @@ from fedward_protocol.classifier import (
 )
 from fedward_protocol.datasets.statistics import DatasetSize, Statistics
 from fedward_protocol.dinov2_sizes import COLOURS
+from fedward_protocol.narrow_words import has_narrow_words
 from fedward_protocol.networks.table import DEFAULT_SLICE_NETWORK
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.transport import is_rounded
@@ -108,6 +109,8 @@ class Traffic:
     first: float
     up: float
     down: float
+    first_up_extra: float = 0
+    """By how much the first upload is larger, because masked words become narrow only in the second round."""
 
 
 def site_costs(plan: Plan, site: Statistics, machine: Machine) -> Costs | None:
@@ -163,9 +166,11 @@ def site_traffic(plan: Plan, site: Statistics) -> Traffic | None:
         architecture = architecture_of(plan.model)
         weights *= architecture.trained_blocks / architecture.depth
     encoding = plan.transport.encoding
-    up = weight_bytes("fp32" if plan.aggregation.is_secure else encoding)
+    up = first_up = weight_bytes("fp32" if plan.aggregation.is_secure else encoding)
+    if plan.aggregation.is_secure and has_narrow_words(plan):
+        up = first_up / 2
     down = weight_bytes(encoding if is_rounded(encoding) else "fp32")
-    return Traffic(first, weights * up, weights * down)
+    return Traffic(first, weights * up, weights * down, weights * (first_up - up))
 
 
 def between_rounds_seconds(plan: Plan, traffic: Traffic | None) -> float:

@@ -144,7 +144,8 @@ class SiteEstimate:
     def _bytes_until(self, rounds: int) -> float:
         if self.traffic is None:
             return 0
-        return self.traffic.first + rounds * (self.traffic.up + self.traffic.down)
+        traffic = self.traffic
+        return traffic.first + rounds * (traffic.up + traffic.down) + (traffic.first_up_extra if rounds else 0)
 
 
 def estimate_site(

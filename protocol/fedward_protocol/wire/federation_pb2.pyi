@@ -2137,12 +2137,15 @@ class MaskingReport(_message.Message):
     WEIGHT_FIELD_NUMBER: _builtins.int
     NORM_FIELD_NUMBER: _builtins.int
     MISSING_BITS_FIELD_NUMBER: _builtins.int
+    NEEDS_FULL_ENCODING_FIELD_NUMBER: _builtins.int
     repeat: _builtins.int
     """as in MaskingStep"""
     weight: _builtins.bytes
     """the site's weight in the mean, masked"""
     norm: _builtins.float
     """The L2 norm of the trained weights' change, rounded to a power of two. Absent with shared noise."""
+    needs_full_encoding: _builtins.bool
+    """The update does not fit the step's compaction, for whatever cause. `weight` and the update are then empty too."""
     @_builtins.property
     def missing_bits(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """By tensor, the bits that its range lacks, in steps of four. If there are any, `weight` and the update are empty."""
@@ -2154,10 +2157,11 @@ class MaskingReport(_message.Message):
         weight: _builtins.bytes = ...,
         norm: _builtins.float | None = ...,
         missing_bits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        needs_full_encoding: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_norm", b"_norm", "norm", b"norm"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_norm", b"_norm", "missing_bits", b"missing_bits", "norm", b"norm", "repeat", b"repeat", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_norm", b"_norm", "missing_bits", b"missing_bits", "needs_full_encoding", b"needs_full_encoding", "norm", b"norm", "repeat", b"repeat", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__norm: _TypeAlias = _typing.Literal["norm"]  # noqa: Y015
     _WhichOneofArgType__norm: _TypeAlias = _typing.Literal["_norm", b"_norm"]  # noqa: Y015
@@ -2347,8 +2351,8 @@ class MaskingStep(_message.Message):
     the aggregator sends the posts to all of them with the next step. In MASK, a site gets its own post whole, and of each
     other post only the share that is encrypted for it.
 
-    If an update does not fit its ranges, nothing is unmasked. The steps begin again with fresh keys and wider ranges, and
-    the trainers submit the same updates again.
+    If an update does not fit, nothing is unmasked. The steps begin again with fresh keys, without a compaction and with
+    any wider ranges that it needs, and the trainers submit the same updates again.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -2428,6 +2432,7 @@ class MaskingStep(_message.Message):
     ALIASES_FIELD_NUMBER: _builtins.int
     REPEAT_FIELD_NUMBER: _builtins.int
     ENCODING_FIELD_NUMBER: _builtins.int
+    COMPACTION_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     step: Global___MaskingStep.Step.ValueType
     repeat: _builtins.int
@@ -2446,6 +2451,10 @@ class MaskingStep(_message.Message):
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """in MASK: the names of tied tensors that the hub does not read, and a site may omit"""
 
+    @_builtins.property
+    def compaction(self) -> Global___Compaction:
+        """in MASK; only in the ADAPTIVE encoding, before any repeat, and without shared noise"""
+
     def __init__(
         self,
         *,
@@ -2456,14 +2465,71 @@ class MaskingStep(_message.Message):
         aliases: _abc.Iterable[_builtins.str] | None = ...,
         repeat: _builtins.int = ...,
         encoding: Global___MaskingStep.Encoding.ValueType = ...,
+        compaction: Global___Compaction | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compaction", b"compaction"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "encoding", b"encoding", "exponents", b"exponents", "posts", b"posts", "repeat", b"repeat", "round", b"round", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "compaction", b"compaction", "encoding", b"encoding", "exponents", b"exponents", "posts", b"posts", "repeat", b"repeat", "round", b"round", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___MaskingStep: _TypeAlias = MaskingStep  # noqa: Y015
+
+@_typing.final
+class Compaction(_message.Message):
+    """What the hub expects of the updates, so that they take fewer bytes. Each gateway checks that it holds."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NarrowEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TIED_FIELD_NUMBER: _builtins.int
+    UNCHANGED_FIELD_NUMBER: _builtins.int
+    NARROW_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def tied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """aliases in the model's header that change as their tensors do; they are omitted"""
+
+    @_builtins.property
+    def unchanged(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """tensors whose words would all be zero; they are omitted"""
+
+    @_builtins.property
+    def narrow(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """tensors with words of 16 bits, each with the bits by which its range shrinks"""
+
+    def __init__(
+        self,
+        *,
+        tied: _abc.Iterable[_builtins.str] | None = ...,
+        unchanged: _abc.Iterable[_builtins.str] | None = ...,
+        narrow: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["narrow", b"narrow", "tied", b"tied", "unchanged", b"unchanged"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Compaction: _TypeAlias = Compaction  # noqa: Y015
 
 @_typing.final
 class MaskingPost(_message.Message):
@@ -2501,6 +2567,7 @@ class MaskingKeys(_message.Message):
     SIGNATURE_FIELD_NUMBER: _builtins.int
     ENCODING_FIELD_NUMBER: _builtins.int
     HAS_NO_FINDINGS_FIELD_NUMBER: _builtins.int
+    CLAIMS_SIGNATURE_FIELD_NUMBER: _builtins.int
     mask_key: _builtins.bytes
     """X25519; two of them give the mask that a pair of sites shares"""
     sharing_key: _builtins.bytes
@@ -2515,6 +2582,8 @@ class MaskingKeys(_message.Message):
     """the newest that the gateway can write"""
     has_no_findings: _builtins.bool
     """the site asks for the sums of the weights, inside its encrypted shares"""
+    claims_signature: _builtins.bytes
+    """by `signing_key`, over the last two; gateways of 0.12 have none of the three"""
     def __init__(
         self,
         *,
@@ -2525,10 +2594,11 @@ class MaskingKeys(_message.Message):
         signature: _builtins.bytes = ...,
         encoding: Global___MaskingStep.Encoding.ValueType = ...,
         has_no_findings: _builtins.bool = ...,
+        claims_signature: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "encoding", b"encoding", "has_no_findings", b"has_no_findings", "mask_key", b"mask_key", "sharing_key", b"sharing_key", "signature", b"signature", "signing_key", b"signing_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "claims_signature", b"claims_signature", "encoding", b"encoding", "has_no_findings", b"has_no_findings", "mask_key", b"mask_key", "sharing_key", b"sharing_key", "signature", b"signature", "signing_key", b"signing_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

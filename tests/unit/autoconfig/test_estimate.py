@@ -26,17 +26,19 @@ def test_the_phases_are_those_counted_by_hand(sites):
 
     phases = estimate.phases
     assert phases[Phase.TRAINING] == pytest.approx(0.2 * 250_000 / 3, rel=0.02)
-    assert phases[Phase.TRANSFERS] == pytest.approx((250e6 + plan.rounds.count * 156e6) * 8 / 20e6, rel=0.02)
+    # The first download, the first upload's full words, and 62 MB up and 32 MB down in each round.
+    nbytes = 250e6 + 62e6 + plan.rounds.count * 94e6
+    assert phases[Phase.TRANSFERS] == pytest.approx(nbytes * 8 / 20e6, rel=0.005)
     assert phases[Phase.VALIDATION] == pytest.approx((3 * 30 + 30) * SCORED_CT_S)
     assert phases[Phase.LABEL_CHECK] == pytest.approx(32 * SCORED_CT_S / 2)
     assert phases[Phase.TEST] == pytest.approx(60 * SCORED_CT_S)
-    assert phases[Phase.BETWEEN_ROUNDS] == pytest.approx(plan.rounds.count * (10.5 + 0.125 * sites), rel=0.02)
+    assert phases[Phase.BETWEEN_ROUNDS] == pytest.approx(plan.rounds.count * (10.5 + 0.0625 * sites), rel=0.02)
     assert estimate.first_score_s <= 3600
 
 
 @pytest.mark.parametrize(("sites", "earlier_groups"), [(32, 0), (33, 1), (100, 3)])
 def test_sites_beyond_the_hubs_32_transfers_wait_for_those_before_them(sites, earlier_groups):
-    plan = plan_for(*[livers()] * 3, **GIVEN)
+    plan = plan_for(*[livers()] * sites, **GIVEN)
     estimate = estimate_site(plan, livers(), GPU)
 
     waiting_s = job_phases([estimate] * sites)[Phase.TRANSFERS] - estimate.phases[Phase.TRANSFERS]

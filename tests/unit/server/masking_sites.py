@@ -11,7 +11,7 @@ from fedward_node.gateway.updates.filters import filter_update
 from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol.encodings.updates import write_update
 from fedward_protocol.pki import Certificate, Identity
-from fedward_protocol.tensors import TensorFile, write_tensors
+from fedward_protocol.tensors import Layout, TensorFile, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -74,10 +74,11 @@ class Site(SiteClient):
         plain, raw, out = (self.bench.folder / f"{self.name}.{ending}" for ending in ("plain", "raw", "out"))
         write_tensors(plain, tensors)
         source = TensorFile(plain)
+        layout = Layout.read(self.bench.folder / "initial.safetensors")
         with raw.open("wb") as file:
             write_update(file, source, source.layout, "fp32", packs=True)
         mask = partial(self.masking.mask, self.token, self.bench.plan, self._own_header(train, samples))
-        release = filter_update(raw, source.layout, (), "fp32", out, bytes(32), mask)
+        release = filter_update(raw, layout, (), "fp32", out, bytes(32), mask)
         data = out.read_bytes()
         report = release.masking and release.masking.message()
         await self.submit(

@@ -552,6 +552,7 @@ def _masking_facts(release: Release) -> dict[str, Any]:
     facts = {
         "rounded_norm": report.norm,
         "missing_bits": report.missing_bits,
+        "needs_full_encoding": report.needs_full_encoding,
         "repeat": report.repeat,
         "charged_as": release.charged_as,
     }

@@ -124,6 +124,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "MaskingReport.weight": _audited("update", "samples"),
     "MaskingReport.norm": _audited("update", "rounded_norm"),
     "MaskingReport.missing_bits": _audited("update", "missing_bits"),
+    "MaskingReport.needs_full_encoding": _audited("update", "needs_full_encoding"),
     "UpdateReport.metrics": _audited("update", "metrics"),
     "UpdateReport.train_loss": _audited("update", "loss"),
     "UpdateReport.fetch_seconds": _audited("update", "seconds"),

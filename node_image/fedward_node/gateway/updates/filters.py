@@ -25,7 +25,7 @@ from fedward_node.gateway.updates.keys import derive_key
 from fedward_node.gateway.updates.masking import MaskedUpdate, MaskingReport
 from fedward_node.noise import Random, Reals
 from fedward_protocol.encodings import migrations
-from fedward_protocol.encodings.packed import is_packed
+from fedward_protocol.encodings.packed import is_packed, write_packed
 from fedward_protocol.encodings.updates import (
     Without,
     check_finite,
@@ -345,9 +345,12 @@ def filter_update(
             packs = is_packed(raw) or encoding in migrations.ENCODINGS
             masked = mask(source, model) if mask else None
             if masked is not None:
-                source = Without(masked, unshared | masked.aliases)
+                source = Without(masked, unshared | masked.omitted)
             with out.open("wb") as file:
-                written = write_update(file, source, model, encoding, packs=packs)
+                if masked is not None and masked.numbers.compaction:
+                    written = write_packed(file, source, model, encoding, masked.numbers.compaction.narrow)
+                else:
+                    written = write_update(file, source, model, encoding, packs=packs)
             if masked is None:
                 check_finite(open_update(out, model, encoding), model)  # noise may overflow fp16
         # Only the last filter's output leaves. Filters after a private one cannot weaken it, and those before it cannot

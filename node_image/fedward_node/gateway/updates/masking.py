@@ -3,8 +3,9 @@
 The protocol is Bonawitz et al., CCS 2017, with the consistency check against a malicious hub. A site answers each step
 of a round once: the answers are stored before they are sent, and repeated after an interruption.
 
-If an update does not fit the hub's fixed-point ranges, the site sends no value of it, and asks for wider ranges. The
-round's steps then begin again with fresh keys, before any sum has been unmasked.
+If an update does not fit the hub's fixed-point ranges or its compaction, the site sends no value of it. The round's
+steps then begin again with fresh keys, before any sum has been unmasked. A compaction is a question about one site's
+update that the hub chooses, so the site answers only whether all of it holds, and only once in a round.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from fedward_node.gateway.updates.weight_sums import Standing, factor_of, mask_w
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
+from fedward_protocol.narrow_words import has_narrow_words
 from fedward_protocol.normalisation import norm_of, weight_names
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import Plan
@@ -91,20 +93,31 @@ class MaskingReport:
     """In hexadecimal."""
     norm: float | None = None
     missing_bits: dict[str, int] = field(default_factory=dict)
+    needs_full_encoding: bool = False
+
+    @property
+    def has_values(self) -> bool:
+        return not (self.missing_bits or self.needs_full_encoding)
 
     def message(self) -> pb.MaskingReport:
-        weight = bytes.fromhex(self.weight)
-        return pb.MaskingReport(repeat=self.repeat, weight=weight, norm=self.norm, missing_bits=self.missing_bits)
+        return pb.MaskingReport(
+            repeat=self.repeat,
+            weight=bytes.fromhex(self.weight),
+            norm=self.norm,
+            missing_bits=self.missing_bits,
+            needs_full_encoding=self.needs_full_encoding,
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class MaskedUpdate:
     """An update with the random masks of secure aggregation added, as the aggregator receives it.
 
-    Its values are 32-bit integers, which are stored as if they were fp32.
+    Its values are 32-bit integers, which are stored as if they were fp32. Narrow ones have an empty lower half.
 
     Attributes:
-        aliases: The tensors that the hub does not read. Omit them together with their masks: masked zeros would let a
+        rounding: The random numbers that round narrow words.
+        omitted: The tensors that the hub does not read. Omit them together with their masks: masked zeros would let a
             hub that names them to all sites but one read that site's values.
         report: None in the fixed encoding, which has `samples` and `weight` instead.
         spans: The only part that is sent of some tensors. The rest is omitted with its masks too.
@@ -114,7 +127,8 @@ class MaskedUpdate:
     numbers: secagg.FixedPoint
     cases: int
     masks: Sequence[secagg.Mask]
-    aliases: frozenset[str] = frozenset()
+    rounding: secagg.Mask
+    omitted: frozenset[str] = frozenset()
     report: MaskingReport | None = None
     spans: Mapping[str, range] = field(default_factory=dict)
 
@@ -134,10 +148,14 @@ class MaskedUpdate:
 
     def read(self, name: str, start: int, stop: int) -> Values:
         """Return masked elements of a tensor; this makes it a `BlockSource`."""
-        if self.report is not None and self.report.missing_bits:
+        if self.report is not None and not self.report.has_values:
             return np.zeros(stop - start, np.float32)
         words = self.numbers.encode(name, self.update.read(name, start, stop), self.cases)
-        secagg.apply_masks(self.masks, words, self.numbers.word(name, start))
+        first = self.numbers.word(name, start)
+        is_narrow = name in self.numbers.compaction.narrow
+        if is_narrow:
+            self.rounding.round_to_upper_half(words, first)
+        secagg.apply_masks(self.masks, words, first, is_narrow=is_narrow)
         return secagg.within_span(words.view("<f4"), start, self.spans.get(name))
 
 
@@ -165,6 +183,7 @@ class Masking:
             OSError: the secrets cannot be written.
         """
         _check_shared_noise(token, plan, step)
+        _check_compaction(plan, step)
         path = self._path(token, step.round)
         request = step.SerializeToString(deterministic=True)
         # The last round with keys; this file outlives the job's secrets, which the hub can have deleted.
@@ -250,13 +269,20 @@ class Masking:
             # This encoding sums whole cases.
             cases = math.ceil(cases * factor)
             factor = 1.0
+        compaction = secagg.Compaction.read(step.compaction)
         numbers = secagg.FixedPoint(
-            plan, model.encoded("fp32"), step.exponents, is_adaptive=is_adaptive, weight_factor=factor
+            plan,
+            model.encoded("fp32"),
+            step.exponents,
+            is_adaptive=is_adaptive,
+            weight_factor=factor,
+            compaction=compaction,
         )
         masks = site.masks(header.model_digest, step)
-        aliases = frozenset(step.aliases)
+        rounding = secagg.rounding_stream(plan, token.site, header.round)
+        omitted = frozenset(step.aliases) | compaction.tied | compaction.unchanged
         if not is_adaptive:
-            return MaskedUpdate(update, numbers, cases, masks, aliases)
+            return MaskedUpdate(update, numbers, cases, masks, rounding, omitted)
 
         report = MaskingReport(
             state.repeat, secagg.mask_weight(plan.aggregation.weight_of(cases) * factor, masks).hex()
@@ -264,10 +290,13 @@ class Masking:
         # An update with shared noise has only a part of it, so nothing about it may leave outside the sum.
         if not shared_noise.settings_of(plan):
             report = replace(report, norm=_round_to_power_of_two(norm_of(update, model, weight_names(model))))
-            if state.repeat < secagg.MAX_REPEATS and (missing := numbers.missing_bits(update, cases)):
+            peaks = secagg.largest_changes(update, model)
+            if state.repeat < secagg.MAX_REPEATS and (missing := numbers.missing_bits(peaks, cases)):
                 report = replace(report, weight="", missing_bits=missing)
+            elif not numbers.fits_compaction(update, model, peaks, cases):
+                report = replace(report, weight="", needs_full_encoding=True)
         spans = secagg.sent_spans(plan, model, header.round)
-        return MaskedUpdate(update, numbers, cases, masks, aliases, report, spans)
+        return MaskedUpdate(update, numbers, cases, masks, rounding, omitted, report, spans)
 
     def peers(self, token: JobToken, round_number: int) -> dict[str, JsonValue]:
         """Return the sites that the round's masks were agreed with, and the SHA-256 of their certificates."""
@@ -321,6 +350,24 @@ def _check_shared_noise(token: JobToken, plan: Plan, step: pb.MaskingStep) -> No
         problems.append("the hub asks for ranges in which the shared noise could be rounded away")
     if problems:
         raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, problems[0])
+
+
+def _check_compaction(plan: Plan, step: pb.MaskingStep) -> None:
+    """Refuse a compaction whose answer would reveal more about an update than one bit in a round."""
+    compaction = secagg.Compaction.read(step.compaction)
+    if not compaction:
+        return
+    if shared_noise.settings_of(plan):
+        problem = "although shared noise has fixed ranges"
+    elif step.repeat or step.encoding != Step.ADAPTIVE:
+        problem = "in a masking that cannot fall back to the full encoding"
+    elif compaction.narrow and not has_narrow_words(plan):
+        problem = "with words of 16 bits, which the plan does not have"
+    elif max(compaction.narrow.values(), default=0) > secagg.MAX_NARROWING:
+        problem = "with ranges that are too small"
+    else:
+        return
+    raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"the hub asks for compact updates {problem}")
 
 
 def _check_repeat(plan: Plan, step: pb.MaskingStep, before: _Round) -> None:
@@ -403,6 +450,9 @@ class _Site:
                     raise ValueError("shares of sites without keys, or ranges so small that values would be clipped")
                 if step.encoding != Step.ADAPTIVE and self._plan.weight_cap is None:
                     raise ValueError("the hub or another site runs a release that would cap the sites' weights")
+                has_old_site = any(keys.encoding == Step.FIXED for keys in self._keys().values())
+                if step.encoding == Step.ADAPTIVE and has_old_site:
+                    raise ValueError("the hub has removed a site's signed claims from its keys")
                 return b""
             case Step.CHECK_CONSISTENCY:
                 if self._name not in step.posts or not step.posts.keys() <= self._state.received(Step.MASK).keys():
@@ -421,8 +471,13 @@ class _Site:
         keys = self._keys()
         others = {site: keys[site].mask_key for site in self._state.received(Step.MASK)}
         own = secagg.Mask(secagg.derive(self._state.seed, self._context))
-        is_adaptive = step.encoding == Step.ADAPTIVE
-        context = secagg.update_context(self._context, model_digest, step.exponents, is_adaptive=is_adaptive)
+        context = secagg.update_context(
+            self._context,
+            model_digest,
+            step.exponents,
+            is_adaptive=step.encoding == Step.ADAPTIVE,
+            compaction=secagg.Compaction.read(step.compaction),
+        )
         return [own, *secagg.pairwise(self._name, self._state.mask_key, others, context)]
 
     def weight_factor(self) -> float:
@@ -459,10 +514,15 @@ class _Site:
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ValueError("the site's key is not an elliptic-curve key")
         keys.signature = key.sign(self._signed(keys), _ECDSA)
+        keys.claims_signature = self._signing_key.sign(self._claims(keys))
         return keys.SerializeToString()
 
     def _signed(self, keys: pb.MaskingKeys) -> bytes:
         return self._context + keys.mask_key + keys.sharing_key + keys.signing_key
+
+    def _claims(self, keys: pb.MaskingKeys) -> bytes:
+        """Return what has a signature of its own, because gateways of 0.12 verify the first one without it."""
+        return self._context + f"claims {keys.encoding} {keys.has_no_findings}".encode()
 
     def _check_keys(self, site: str, post: bytes) -> pb.MaskingKeys:
         """Parse a site's public keys for secure aggregation from its message `post`, verify them, and return them.
@@ -498,6 +558,8 @@ class _Site:
             if not isinstance(key, ec.EllipticCurvePublicKey):
                 raise ValueError("the certificate's key is not an elliptic-curve key")
             key.verify(keys.signature, self._signed(keys), _ECDSA)
+            if keys.encoding != Step.FIXED or keys.has_no_findings:
+                Ed25519PublicKey.from_public_bytes(keys.signing_key).verify(keys.claims_signature, self._claims(keys))
             secagg.agree(self._state.mask_key, keys.mask_key, b"")  # fails for an invalid key
             return keys
 

@@ -110,6 +110,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "validation_revision",
         "rounded_norm",
         "missing_bits",
+        "needs_full_encoding",
     }  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):

@@ -13,7 +13,7 @@ from tests.unit.protocol.updates import encode_update
 from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import DifferentialPrivacy, FedAvg, Model, Optimizer, Rounds, SharedNoise, Training
-from fedward_protocol.secure_aggregation import exponents
+from fedward_protocol.secure_aggregation import FULL, exponents
 from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events, state
@@ -70,6 +70,7 @@ class Round:
         self.encoding, self.repeat = Step.ADAPTIVE, 0
         self.weights, self.reports = {}, {}
         self.aliases = {}
+        self.compaction, self.compactions = FULL, {}
         self.standings = {}
         self.sites = {site: Masking(folder / site, self.certify(site, self.authority)) for site in SITES}
         self.model = folder / "model.safetensors"
@@ -87,6 +88,8 @@ class Round:
         message = pb.MaskingStep(round=self.round, step=step, posts=dict(posts), exponents=ranges, repeat=self.repeat)
         if step == Step.MASK:
             message.encoding = self.encoding
+            if compaction := self.compactions.get(site, self.compaction):
+                message.compaction.CopyFrom(compaction.message())
         message.aliases.extend(self.aliases.get(site, ()))
         return (await self.sites[site].answer(self.token(site), self.plan, message, self.standings.get(site))).data
 

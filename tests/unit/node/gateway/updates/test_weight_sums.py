@@ -12,6 +12,7 @@ from fedward_node.gateway.updates.weight_sums import Standing, factor_of, mask_w
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.pki import Authority
 from fedward_protocol.plan import FedAvg
+from fedward_protocol.reasons import RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -86,6 +87,31 @@ async def test_weights_go_only_to_sites_without_findings(round_, healthy):
     shares = pb.Shares.FromString(round_.posts[Step.SHARE_KEYS]["east"]).shares
     assert [site for site, share in shares.items() if len(share) > len(shares["north"])] == healthy
     assert round_.sites["east"].receivers_of_weight(round_.token("east"), 1) == healthy
+
+
+@pytest.mark.parametrize(
+    ("site", "forged", "cause"),
+    [
+        ("north", {"has_no_findings": True}, "north sent wrong data"),
+        ("north", {"has_no_findings": True, "encoding": Step.FIXED, "claims_signature": b""}, "north sent wrong data"),
+        ("south", {"has_no_findings": False}, "south sent wrong data"),
+        ("south", {"has_no_findings": False, "encoding": Step.FIXED, "claims_signature": b""}, "removed"),
+    ],
+)
+async def test_a_hub_cannot_change_who_has_no_findings(round_, site, forged, cause):
+    announce(round_, {"south"})
+    keys = await round_.ask_all(Step.ADVERTISE_KEYS, SITES)
+    changed = pb.MaskingKeys.FromString(keys[site])
+    for name, value in forged.items():
+        setattr(changed, name, value)
+    others = [other for other in SITES if other != site]
+
+    async def agree():
+        shares = await round_.ask_all(Step.SHARE_KEYS, others, keys | {site: changed.SerializeToString()})
+        await round_.ask_all(Step.MASK, others, shares)
+
+    with pytest.raises(RefusedError, match=cause):
+        await agree()
 
 
 def test_a_receiver_learns_the_sums_and_no_single_weight():
