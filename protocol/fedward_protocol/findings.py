@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
-from typing import Literal
+from enum import Flag, StrEnum, auto
+from typing import Literal, Self
 
 from pydantic import Field
 
@@ -20,117 +20,159 @@ SEE_CHECK = " `fedward data check` prints the line to copy."
 """Takes the place of a line for dataset.json wherever that line, which may name files or columns, is not shown."""
 
 
+class Mark(Flag):
+    """How the findings with a code are shown. Without a mark they are shown everywhere, so none is hidden by chance."""
+
+    NONE = 0
+    FIRST = auto()
+    """Listed first, because an opt-out may have been ignored, or all other findings rest on faulty or missing data."""
+    NOTE = auto()
+    """Only a note in a run, because sound runs have it too."""
+    QUIET = auto()
+    """As a note it casts no doubt on a score, so the terminal leaves it to the report."""
+    TABULATED = auto()
+    """As a note it is replaced by the table of the sites' classes."""
+    UNDERMINES = auto()
+    """Wrong labels or data leakage. It follows the scores even if it was printed before training."""
+    BIAS = auto()
+    """As a note it means that the data may bias the scores, so a comparison of runs shows it too."""
+    ASSUMPTION = auto()
+    """It shows no fault of a scan, but only what could not be checked."""
+
+    @property
+    def codes(self) -> tuple[Code, ...]:
+        """The codes with this mark, in the order of their rows."""
+        return tuple(code for code in Code if code.marks & self)
+
+
 class Code(StrEnum):
-    """What is suspicious about a dataset that can still be trained on."""
+    """A row for each code: its text, its sentence and its marks.
 
-    # Found in the values of one site.
-    NOT_HOUNSFIELD = "NotHounsfield"
-    CT_NOT_DECLARED = "CtNotDeclared"
-    CHANNEL_CONSTANT = "ChannelConstant"
-    LABEL_NEVER_DRAWN = "LabelNeverDrawn"
-    LABEL_MAP_EMPTY = "LabelMapEmpty"
-    LABEL_COVERS_MOST = "LabelCoversMost"
-    LABEL_IS_SPECK = "LabelIsSpeck"
-    MASK_SUSPECTED = "MaskSuspected"
-    SIDES_SWAPPED = "SidesSwapped"
-    SPACING_IMPLAUSIBLE = "SpacingImplausible"
-    STATISTICS_UNAVAILABLE = "StatisticsUnavailable"
-    LABEL_NAME_WITHHELD = "LabelNameWithheld"
-    CLASS_TINY = "ClassTiny"
-    CLASS_UNKNOWN = "ClassUnknown"
-    CLASS_NOT_IN_JOB = "ClassNotInJob"
-    CELLS_UNCLEAR = "CellsUnclear"
-    CHANNELS_ASSUMED = "ChannelsAssumed"
-    STRAY_PIXELS = "StrayPixels"
-    PALETTES_DIFFER = "PalettesDiffer"
-    CHANNEL_COPIED = "ChannelCopied"
-    CHANNEL_MISSING = "ChannelMissing"
-    SLICES_BLANK = "SlicesBlank"
-    VALUES_EXTREME = "ValuesExtreme"
-    LABEL_ON_BLANK = "LabelOnBlank"
-    LABEL_INTENSITY_UNUSUAL = "LabelIntensityUnusual"
-    SLICES_SKIPPED = "SlicesSkipped"
-    OUTLINES_UNFILLED = "OutlinesUnfilled"
-    MASKS_MISPLACED = "MasksMisplaced"
+    Each code about a dataset has a sentence, because a hub receives no message. A code that only one module uses, and
+    that has neither a sentence nor a mark, needs no row.
+    """
 
-    # Found in the opt-outs. An inspection reports them apart from the warnings that can be shared.
-    OPT_OUT_UNKNOWN = "OptOutUnknown"
-    OPT_OUT_UNCLEAR = "OptOutUnclear"
+    sentence: str
+    marks: Mark
+
+    def __new__(cls, text: str, sentence: str = "", marks: Mark = Mark.NONE) -> Self:
+        code = str.__new__(cls, text)
+        code._value_ = text
+        code.sentence = sentence
+        code.marks = marks
+        return code
+
+    # The first of their severity, in this order.
+    OPT_OUT_UNKNOWN = "OptOutUnknown", "a line of the opt-outs fits no patient", Mark.FIRST
+    OPT_OUT_UNCLEAR = "OptOutUnclear", "a line of the opt-outs fits several patients, or fits only nearly", Mark.FIRST
+    RESULT_OUTDATED = "ResultOutdated", "", Mark.FIRST
+    INITIAL_VALUES_LOST = "InitialValuesLost", "", Mark.FIRST
+    MODEL_NOT_FITTED = "ModelNotFitted", "", Mark.FIRST
+    MASKS_MIRRORED = "MasksMirrored", "", Mark.FIRST | Mark.UNDERMINES
+    MASKS_TRANSPOSED = "MasksTransposed", "", Mark.FIRST | Mark.UNDERMINES
+    MASKS_SHIFTED = "MasksShifted", "", Mark.FIRST | Mark.UNDERMINES
+    LABELS_SWAPPED = "LabelsSwapped", "", Mark.FIRST | Mark.UNDERMINES
+    SLICES_SKIPPED = "SlicesSkipped", "a label has empty slices between drawn ones", Mark.FIRST | Mark.UNDERMINES
+    WRONG_LABELS_LEARNT = "WrongLabelsLearnt", "", Mark.FIRST
+    GEOMETRY_MISSING = "GeometryMissing", "some volumes have no position in their header", Mark.FIRST
+    INTENSITIES_UNLIKE_TRAINING = "IntensitiesUnlikeTraining", "intensities are unlike the training's", Mark.FIRST
+
+    # Found in a site's scans.
+    NOT_HOUNSFIELD = "NotHounsfield", "a CT channel does not look like Hounsfield units"
+    CT_NOT_DECLARED = "CtNotDeclared", "a channel looks like a CT, but is not read as one"
+    CHANNEL_CONSTANT = "ChannelConstant", "a channel has a single value"
+    CHANNELS_ASSUMED = "ChannelsAssumed", "numbered 2D images were read as channels, and may be frames"
+    CHANNEL_COPIED = "ChannelCopied", "two channels of a case are the same image"
+    CHANNEL_MISSING = "ChannelMissing", "cases have no file for a channel"
+    CHANNEL_PADDED = "ChannelPadded", "a resampled channel covers only a part of its case"
+    SLICES_BLANK = "SlicesBlank", "a channel has blank slices between others"
+    VALUES_EXTREME = "ValuesExtreme", "a channel has voxels far from its other values"
+    VALUES_FILLED = "ValuesFilled", "NaN or infinity in images was replaced"
+    MASK_SUSPECTED = "MaskSuspected", "some scans have so few values that they may be masks"
+    COLOUR_DROPPED = "ColourDropped", "colour images are read as greyscale"
+    EXIF_APPLIED = "ExifApplied", "images and their masks differ in their EXIF orientation"
+    QFORM_USED = "QformUsed", "a NIfTI file's sform is implausible, so its qform was used"
+    VOXEL_SIZE_ASSUMED = "VoxelSizeAssumed", "only one of a NIfTI file's sform and pixdim has a voxel size"
+    SPACING_IMPLAUSIBLE = "SpacingImplausible", "a volume is implausibly small or large"
+
+    # Found in a site's masks and classes.
+    LABEL_NEVER_DRAWN = "LabelNeverDrawn", "a declared label is in no case"
+    LABEL_MAP_EMPTY = "LabelMapEmpty", "a mask contains only background"
+    LABEL_COVERS_MOST = "LabelCoversMost", "a label covers most of a scan"
+    LABEL_IS_SPECK = "LabelIsSpeck", "a mask is far smaller than is usual for its label"
+    LABEL_ON_BLANK = "LabelOnBlank", "a label lies in a blank part of its scan"
+    LABEL_INTENSITY_UNUSUAL = "LabelIntensityUnusual", "a label lacks its usual intensity", Mark.NOTE | Mark.QUIET
+    LABEL_OUTSIDE_CHANNEL = "LabelOutsideChannel", "a label lies where a resampled channel has no values"
+    LABEL_CUT_OFF = "LabelCutOff", "a resampled mask has labels beyond its scan"
+    LABEL_NAME_WITHHELD = "LabelNameWithheld", "a name of a label or class is withheld", Mark.TABULATED
+    LABELS_ASSUMED = "LabelsAssumed", "the files do not show what the label values mean"
+    LABELS_AUTOMATIC = "LabelsAutomatic", "software has made the labels of some cases"
+    UNDRAWN_LABEL_PRESENT = "UndrawnLabelPresent", "a label that is declared as undrawn occurs"
+    SEGMENTS_ABSENT = "SegmentsAbsent", "segmentations lack the segment of a label"
+    SIDES_SWAPPED = "SidesSwapped", "left labels lie on the patient's right"
+    STRAY_PIXELS = "StrayPixels", "soft edges or single pixels have values of no label"
+    PALETTES_DIFFER = "PalettesDiffer", "masks pair palette indices and colours differently"
+    OUTLINES_UNFILLED = "OutlinesUnfilled", "a label is an outline that is not filled"
+    MASKS_MISPLACED = "MasksMisplaced", "the masks may be mirrored, transposed or those of other cases"
+    LESION_ABSENT = "LesionAbsent", "a case has no mask of the lesion to classify"
+    SEVERAL_LESIONS = "SeveralLesions", "a mask has several lesions, and only the largest is classified"
+    CLASS_TINY = "ClassTiny", "a class has very few patients", Mark.TABULATED
+    CLASS_UNKNOWN = "ClassUnknown", "some scans have no class"
+    CLASS_NOT_IN_JOB = "ClassNotInJob", "cases have a class that the job does not name"
+    CELLS_UNCLEAR = "CellsUnclear", "cells of a table of classes may be misread"
+
+    # Found in a site's files, patients and split.
+    FILES_UNUSED = "FilesUnused", "some files belong to no case, or are not used"
+    FIELDS_NOT_APPLIED = "FieldsNotApplied", "fields of dataset.json do not fit the folder's layout"
+    CASE_COUNT_DIFFERS = "CaseCountDiffers", "the declared number of cases differs from the number found"
+    CASES_REPEATED = "CasesRepeated", "cases are listed or stored twice, and count once", Mark.NOTE
+    CASES_LEFT_OUT = "CasesLeftOut", "the declared split omits cases"
+    SET_ASIDE_UNKNOWN = "SetAsideUnknown", "dataset.json sets aside cases that are not in the folder"
+    SAME_PATIENT_SUSPECTED = "SamePatientSuspected", "several cases seem to belong to one patient", Mark.UNDERMINES
+    PATIENT_UNKNOWN = "PatientUnknown", "the patient of some cases is unknown", Mark.UNDERMINES
+    NEAR_COPIES = "NearCopies", "different patients have nearly the same scan", Mark.QUIET | Mark.UNDERMINES
+    SPLIT_NOT_APPLIED = "SplitNotApplied", "a split that the dataset seems to have is not used", Mark.UNDERMINES
+    NO_VALIDATION_CASES = "NoValidationCases", "no usable case is held out"
+    STATISTICS_UNAVAILABLE = "StatisticsUnavailable", "the dataset's channels or labels exceed the limits of statistics"
 
     # Found by comparing sites.
-    DIMENSIONS_DIFFER = "DimensionsDiffer"
-    CHANNELS_DIFFER = "ChannelsDiffer"
-    INTENSITIES_DIFFER = "IntensitiesDiffer"
-    LABELS_DIFFER = "LabelsDiffer"
-    LABEL_VALUES_DIFFER = "LabelValuesDiffer"
-    OVERLAP_DIFFERS = "OverlapDiffers"
-    CLASSES_DIFFER = "ClassesDiffer"
-    CHANNEL_ORDER_DIFFERS = "ChannelOrderDiffers"
-    CLASS_ORDER_DIFFERS = "ClassOrderDiffers"
-    VALUES_FILLED = "ValuesFilled"
-    """Images hold NaN or infinity, which were replaced."""
-    FILES_UNUSED = "FilesUnused"
-    """Image files belong to no case, channel or label."""
-    FIELDS_NOT_APPLIED = "FieldsNotApplied"
-    """dataset.json has fields that do not fit the folder's layout."""
-    LABELS_ASSUMED = "LabelsAssumed"
-    """The files do not show what the label values mean."""
-    NAMES_MATCHED = "NamesMatched"
-    """An external site's only channel or label counts as the model's. No inspection reports this."""
-    LABELS_AUTOMATIC = "LabelsAutomatic"
-    """A program has made the labels of some cases."""
-    UNDRAWN_LABEL_PRESENT = "UndrawnLabelPresent"
-    """A label that is declared as undrawn occurs."""
-    SEGMENTS_ABSENT = "SegmentsAbsent"
-    """Segmentations lack the segment of a label."""
-    LESION_ABSENT = "LesionAbsent"
-    """A job classifies lesions, and a case has no mask of one."""
-    SEVERAL_LESIONS = "SeveralLesions"
-    """A job classifies lesions, and a case's mask has more than one."""
-    EXIF_APPLIED = "ExifApplied"
-    """Images and labels differ in their EXIF orientation."""
-    COLOUR_DROPPED = "ColourDropped"
-    """Colour images are read as grey."""
-    QFORM_USED = "QformUsed"
-    """A NIfTI sform contradicts the file's voxel size or the case's other files, so the qform counts."""
-    VOXEL_SIZE_ASSUMED = "VoxelSizeAssumed"
-    """Of a NIfTI file's sform and pixdim, only one has a voxel size other than 1."""
-    CHANNEL_PADDED = "ChannelPadded"
-    """A resampled channel covers only a part of the case's grid."""
-    LABEL_OUTSIDE_CHANNEL = "LabelOutsideChannel"
-    """A label lies where a resampled channel has no values."""
-    LABEL_CUT_OFF = "LabelCutOff"
-    """A resampled mask has labels beyond the case's grid."""
-    SAME_PATIENT_SUSPECTED = "SamePatientSuspected"
-    """Names, folders or a column suggest that several cases belong to one patient."""
-    PATIENT_UNKNOWN = "PatientUnknown"
-    """Only some cases have a declared patient, or a table of patients cannot be read."""
-    CASES_REPEATED = "CasesRepeated"
-    """Cases are listed or stored more than once, and count once."""
-    NEAR_COPIES = "NearCopies"
-    """Cases that count as different patients have nearly the same scan."""
-    CASES_LEFT_OUT = "CasesLeftOut"
-    """Cases are in neither the training nor the validation list."""
-    SET_ASIDE_UNKNOWN = "SetAsideUnknown"
-    """dataset.json sets aside cases that are not in the folder."""
-    CASE_COUNT_DIFFERS = "CaseCountDiffers"
-    """dataset.json states another number of cases than were found."""
-    NO_VALIDATION_CASES = "NoValidationCases"
-    """No usable case is held out."""
-    SPLIT_NOT_APPLIED = "SplitNotApplied"
-    """The dataset has cross-validation folds, and does not choose one."""
-    GEOMETRY_MISSING = "GeometryMissing"
-    """Headers have no position, unlike those of the other scans or of the model's training."""
+    DIMENSIONS_DIFFER = "DimensionsDiffer", "some sites have 2D images, and others have volumes"
+    CHANNELS_DIFFER = "ChannelsDiffer", "the sites have different channels"
+    INTENSITIES_DIFFER = "IntensitiesDiffer", "the sites' intensities are on different scales"
+    LABELS_DIFFER = "LabelsDiffer", "the sites have different labels"
+    OVERLAP_DIFFERS = "OverlapDiffers", "labels overlap only at some sites"
+    CLASSES_DIFFER = "ClassesDiffer", "the sites have different classes", Mark.TABULATED
+    LABEL_VALUES_DIFFER = "LabelValuesDiffer", "the sites give one label different values"
+    CHANNEL_ORDER_DIFFERS = "ChannelOrderDiffers", "the sites number their channels differently"
+    CLASS_ORDER_DIFFERS = "ClassOrderDiffers", "the sites number their classes differently"
 
-    # Found by comparing a scan with a trained model.
-    GEOMETRY_ASSUMED = "GeometryAssumed"
-    """A header has no position, which may be true of the model's training scans too."""
-    SPACING_UNLIKE_TRAINING = "SpacingUnlikeTraining"
-    SIZE_UNLIKE_TRAINING = "SizeUnlikeTraining"
-    VIEW_ASSUMED = "ViewAssumed"
-    """A model resizes an image of an unusual size, which is right only if it shows the view of the training images."""
-    INTENSITIES_UNLIKE_TRAINING = "IntensitiesUnlikeTraining"
-    SCAN_UNLIKE_TRAINING = "ScanUnlikeTraining"
+    # Found by comparing a site's data with a trained model.
+    NAMES_MATCHED = "NamesMatched", "a site's only channel or label counts as the model's", Mark.NOTE
+    GEOMETRY_ASSUMED = "GeometryAssumed", "a header has no position, so its geometry is assumed", Mark.ASSUMPTION
+    VIEW_ASSUMED = "ViewAssumed", "images of an unusual size were resized", Mark.ASSUMPTION
+    SPACING_UNLIKE_TRAINING = "SpacingUnlikeTraining", "the spacing is far from that of the training scans"
+    SIZE_UNLIKE_TRAINING = "SizeUnlikeTraining", "the size is far from that of the training images"
+    SCAN_UNLIKE_TRAINING = "ScanUnlikeTraining", "scans are unlike the training scans"
+
+    # Found in a run.
+    MASKS_WIDER = "MasksWider", "", Mark.UNDERMINES
+    MASKS_NARROWER = "MasksNarrower", "", Mark.UNDERMINES
+    DISAGREEMENT_UNEXPLAINED = "DisagreementUnexplained", "", Mark.UNDERMINES
+    MODEL_POOR_AT_SITE = "ModelPoorAtSite", "", Mark.UNDERMINES
+    LABELS_CONTRADICTED = "LabelsContradicted", "", Mark.QUIET
+    LABELS_NOT_REPORTED = "LabelsNotReported", "", Mark.QUIET
+    CASES_SET_ASIDE = "CasesSetAside", "", Mark.BIAS
+    PATIENTS_UNDECLARED = "PatientsUndeclared", "", Mark.BIAS
+    SLICES_UNDRAWN = "SlicesUndrawn", "", Mark.BIAS
+    OVERLAP_UNKNOWN = "OverlapUnknown", "", Mark.NOTE | Mark.BIAS
+    SEEN_CASES_LEFT_OUT = "SeenCasesLeftOut", "", Mark.NOTE
+    DATA_CHANGED = "DataChanged"
+    NOT_EVALUATED = "NotEvaluated"
+    SETTINGS_DOUBTFUL = "SettingsDoubtful"
+
+
+SENTENCES: Mapping[str, str] = {code: code.sentence for code in Code if code.sentence}
+"""The codes that a dataset's inspection may report, with their sentences."""
 
 
 class Finding(Record):
@@ -144,6 +186,8 @@ class Finding(Record):
     remedy: str = ""
     count: int = Field(default=0, ge=0, lt=2**64, exclude_if=lambda value: not value)
     """How many cases, or else how many files or fields, it concerns; 0 if that is unknown or withheld."""
+    are_skipped: bool = Field(default=False, exclude_if=lambda value: not value)
+    """Whether these cases are left out."""
     alternatives: tuple[str, ...] = Field(default=(), exclude_if=lambda value: not value)
     """The statements that `message` joins, if each of the cases has only some of them."""
     shown_in: str = Field(default="", exclude_if=lambda value: not value)
@@ -152,6 +196,11 @@ class Finding(Record):
     @property
     def needs_action(self) -> bool:
         return self.severity != "note"
+
+    @property
+    def cause(self) -> tuple[str, str, Severity]:
+        """What findings have in common if they are shown as one: they are of one kind, and ask for the same."""
+        return self.code, self.remedy, self.severity
 
     @property
     def where(self) -> str:

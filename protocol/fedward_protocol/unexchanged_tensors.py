@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator
 from pydantic import BaseModel, ValidationError
 
 from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Code
 from fedward_protocol.tensors import Layout
 from fedward_protocol.text import listed
 
 NOT_EXCHANGED = "TensorsNotExchanged"
-INITIAL_VALUES_LOST = "InitialValuesLost"
 _KEY = "fedward.unexchanged"
 
 
@@ -59,7 +59,7 @@ class UnexchangedTensors(BaseModel, frozen=True):
     def warnings(self) -> Iterator[tuple[str, Advice]]:
         """Yield the code and the text of each warning, the graver one first."""
         if self.lost:
-            yield INITIAL_VALUES_LOST, describe_lost(self.lost)
+            yield Code.INITIAL_VALUES_LOST, describe_lost(self.lost)
         others = [name for name in self.names if name not in self.lost]
         if others:
             statement = (

@@ -141,7 +141,7 @@ def test_the_records_in_the_status_count_instead_of_a_shortened_summary(ran, tmp
 
     findings = {each.code: each for each in read_result(tmp_path / "fetched").findings}
     assert findings["LabelMapEmpty"].sites == ("north", "south")
-    assert "19" in findings["LabelMapEmpty"].message
+    assert findings["LabelMapEmpty"].message == "A mask contains only background (count: 19)."
     assert "WarningsFound" not in findings
 
 

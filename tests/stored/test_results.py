@@ -12,7 +12,9 @@ from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.privacy.spent import update_loss
 from fedward_cli.records import read_baselines, read_closed, read_result, scores_of
 from fedward_cli.report import write_report
+from fedward_cli.report.findings import findings_of
 from fedward_cli.report.label_check import write_page
+from fedward_cli.runs import Run
 from fedward_node.gateway.scores.group_sizes import check_group_sizes
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.label_check.findings import findings_path
@@ -125,3 +127,22 @@ def test_the_check_of_labels_is_shown(tmp_path):
 
     assert all(f"north{number}" in page.read_text() for number in range(3))
     assert read_result(folder.out).sites[0].label_check is not None
+
+
+def test_a_stored_warning_keeps_its_count_and_its_severity(tmp_path):
+    out = runs.restore("run", "0.12.0", tmp_path)
+    # As 0.12 wrote them. The samples' own data are sound.
+    stored = [
+        {"code": "LabelMissing", "message": "no mask; 3 cases skipped", "statement": "no mask", "skipped": 3},
+        {"code": "StrayPixels", "message": "stray; 2 cases affected", "statement": "stray", "affected": 2},
+        {"code": "ClassTiny", "message": "tiny", "statement": "", "needsAction": False},
+    ]
+    (out / "warnings.json").write_text(json.dumps({"warnings": [each | {"sites": ["north"]} for each in stored]}))
+
+    found = {each.code: (each.severity, each.message) for each in findings_of(Run.open(out))}
+
+    assert [found[each["code"]] for each in stored] == [
+        ("warning", "No mask; 3 cases skipped."),
+        ("warning", "Stray; 2 cases affected."),
+        ("note", "Tiny."),
+    ]

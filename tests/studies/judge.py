@@ -12,7 +12,7 @@ from tests.studies.jobs import MIN_CASES, absences_of, settings_of
 from tests.studies.running import BASELINES
 from tests.studies.tolerances import least_quality
 
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import SENTENCES
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -27,7 +27,7 @@ CAUSES = {
 Nothing about the hospitals' patients is such an excuse. A job goes on after a departure only if the user has lowered
 `rounds.quorum`, and that may cost only the rounds that the departure keeps from becoming final.
 """
-_BLAMING = {*Cause, *Code, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"}
+_BLAMING = {*Cause, *SENTENCES, "DisagreementUnexplained", "LabelsContradicted", "WrongLabelsLearnt"}
 _TINY_CLASS = 10
 _AVERAGES = ("mean", "pooled", "mean of sites")
 _ROUNDING = 0.005

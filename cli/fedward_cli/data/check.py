@@ -12,8 +12,8 @@ from typing import Any
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError, visible
 from fedward_cli.jobs.class_findings import across_sites
-from fedward_cli.jobs.findings import DataFinding, by_cause, of_notices
-from fedward_cli.report.class_table import TABULATED, class_table
+from fedward_cli.jobs.findings import by_cause, of_site
+from fedward_cli.report.class_table import class_table
 from fedward_cli.report.comparison import short_names
 from fedward_cli.report.table import Table
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
@@ -23,9 +23,9 @@ from fedward_imaging.progress import phase
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.datasets.comparison import Difference, compare_sites
+from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.datasets.inspection import Inspection
-from fedward_protocol.findings import SiteFinding
+from fedward_protocol.findings import Finding, Mark, SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -36,7 +36,7 @@ class CheckReport:
 
     data: Data
     surveys: dict[Path, Survey]
-    differences: list[Difference]
+    differences: list[Finding]
     targets: Wanted = field(default_factory=dict)
     near_copies: Sequence[tuple[SiteCase, SiteCase]] = ()
 
@@ -61,24 +61,24 @@ class CheckReport:
         targets = {name: statistics.targets for name, statistics in found.items() if statistics}
         return class_table(targets if len(targets) > 1 else {})
 
-    def causes(self) -> list[DataFinding]:
+    def causes(self) -> list[SiteFinding]:
         """Return the warnings of all datasets with each cause once, and then the notes, which need no action.
 
         Notes about classes are left out if `class_table` shows the same.
         """
         names = self.names
         surveys = {names[folder]: each for folder, each in self.surveys.items()}
-        findings = [each for name, found in surveys.items() for each in of_notices(name, found.notices)]
+        findings = [each for name, found in surveys.items() for each in of_site(name, found.notices)]
         # A difference names its datasets in its message.
-        findings += [DataFinding(each.as_warning().model_copy(update={"sites": ()})) for each in self.differences]
+        findings += [SiteFinding(each.changed(sites=())) for each in self.differences]
         merged = by_cause(across_sites(findings, surveys, self.targets))
-        tabulated = TABULATED if self.class_table() else ()
-        notes = [each for each in merged if not (each.warning.needs_action or each.warning.code in tabulated)]
-        return [*(each for each in merged if each.warning.needs_action), *notes]
+        tabulated = Mark.TABULATED.codes if self.class_table() else ()
+        notes = [each for each in merged if not (each.finding.needs_action or each.code in tabulated)]
+        return [*(each for each in merged if each.finding.needs_action), *notes]
 
     def json(self) -> str:
         datasets = [_document(folder, each) for folder, each in self.surveys.items()]
-        differences = [each.as_warning().model_dump(by_alias=True, exclude_defaults=True) for each in self.differences]
+        differences = list(map(_difference_document, self.differences))
         return json.dumps({"datasets": datasets, "differences": differences}, indent=2)
 
 
@@ -157,6 +157,11 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
         "problems": list(map(_finding_document, found.problems)),
         "warnings": list(map(_finding_document, found.notices)),
     }
+
+
+def _difference_document(difference: Finding) -> dict[str, Any]:
+    document = difference.model_dump(include={"code", "sites", "message", "remedy"})
+    return document if difference.needs_action else document | {"needsAction": False}
 
 
 def _finding_document(found: SiteFinding) -> dict[str, Any]:

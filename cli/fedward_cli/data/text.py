@@ -14,14 +14,12 @@ from itertools import groupby
 from fedward_cli.data.check import CheckReport
 from fedward_cli.data.split import ANY_TEST_FRACTION, SplitResult
 from fedward_cli.errors import visible
-from fedward_cli.jobs.findings import DataFinding
-from fedward_cli.report.class_table import TABULATED
 from fedward_imaging.datasets.discovery.account import Account, Role
 from fedward_imaging.datasets.patient_classes import PATIENT_LEVEL_ADVICE
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.findings import Code, SiteFinding
+from fedward_protocol.findings import Code, Mark, SiteFinding
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.splits import Split
 from fedward_protocol.text import listed, per_axis
@@ -51,13 +49,13 @@ def check_text(report: CheckReport) -> str:
         lines = [line for each in group for line in _cause(each, with_sites=has_several)]
         setting = (" " * _INDENT + visible(line) for line in hint.splitlines())
         blocks.append("\n".join([*lines, _remedy(remedy), *setting]))
-    warnings = sum(each.warning.needs_action for each in causes)
+    warnings = sum(each.finding.needs_action for each in causes)
     blocks.append(f"{_counted(report.problems, 'problem')}, {_counted(warnings, 'warning')}")
     return "\n\n".join(blocks)
 
 
-def _cause(finding: DataFinding, *, with_sites: bool) -> Iterator[str]:
-    warning = finding.warning
+def _cause(finding: SiteFinding, *, with_sites: bool) -> Iterator[str]:
+    warning = finding.finding
     yield _row("warning" if warning.needs_action else "note", f"{warning.code}: {warning.message}")
     if finding.cases:
         yield _row("in", f"{_counted(len(finding.cases), 'case')}: {listed(finding.cases, 3)}")
@@ -138,7 +136,7 @@ def split_text(result: SplitResult) -> str:
     if result.targets:
         lines.append("These datasets are for classification, and have no masks.")
     lines += _notices("left out", result.left_out)
-    lines += _notices("warning", [each for each in result.notices if each.code not in TABULATED])
+    lines += _notices("warning", [each for each in result.notices if each.code not in Mark.TABULATED.codes])
     folder = next(iter(result.parts.values())).folder.parent
     targets = result.targets
     if len(targets) > 1 and not result.are_targets_certain:

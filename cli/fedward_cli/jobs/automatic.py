@@ -23,7 +23,7 @@ from fedward_cli.errors import InputError, damaged, visible
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.jobs import machine
-from fedward_cli.jobs.findings import SiteData
+from fedward_cli.jobs.findings import SiteData, with_details
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
 from fedward_cli.jobs.site_data import check_command, survey_sites
@@ -171,7 +171,7 @@ def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     for site, folder in folders.items():
         if site in found.statistics:
             continue
-        errors += (str(each) for each in found.findings if each.warning.sites == (site,))
+        errors += (with_details(each) for each in found.findings if each.finding.sites == (site,))
         command = check_command(folder, job.job.spec.data)
         errors.append(_explain_missing_statistics(site, command, found.splits.get(site), min_cases[site]))
     if errors:

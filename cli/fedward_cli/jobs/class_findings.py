@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from fedward_cli.jobs.findings import DataFinding
-from fedward_cli.records import DataWarning
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.classes import FEWEST_PATIENTS
 from fedward_protocol.datasets.classes import Wanted, class_name
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding, SiteFinding
 from fedward_protocol.text import listed
 
 _Key = tuple[str, str]
@@ -18,11 +16,11 @@ _Key = tuple[str, str]
 
 
 def across_sites(
-    findings: Sequence[DataFinding],
+    findings: Sequence[SiteFinding],
     surveys: Mapping[str, Survey],
     wanted: Wanted | None = None,
     external: Collection[str] = (),
-) -> list[DataFinding]:
+) -> list[SiteFinding]:
     """Return the findings, with those about a site's rare classes as mere facts if other sites make up for them.
 
     Args:
@@ -38,11 +36,10 @@ def across_sites(
         classes |= _named(survey)
     reviewed = []
     for finding in findings:
-        warning = finding.warning
-        is_fact = warning.code == Code.CLASS_TINY
-        if warning.code == Code.LABEL_NAME_WITHHELD:
-            is_fact = all(known.issuperset(surveys[site].class_patients) for site in warning.sites)
-        reviewed.append(finding.as_fact() if is_fact else finding)
+        is_fact = finding.code == Code.CLASS_TINY
+        if finding.code == Code.LABEL_NAME_WITHHELD:
+            is_fact = all(known.issuperset(surveys[site].class_patients) for site in finding.finding.sites)
+        reviewed.append(finding.changed(severity="note") if is_fact else finding)
     return [*reviewed, *_rare_everywhere(classes, training)] if training else reviewed
 
 
@@ -67,7 +64,7 @@ def _named(survey: Survey) -> dict[_Key, str]:
     }
 
 
-def _rare_everywhere(classes: Mapping[_Key, str], surveys: Mapping[str, Survey]) -> Iterator[DataFinding]:
+def _rare_everywhere(classes: Mapping[_Key, str], surveys: Mapping[str, Survey]) -> Iterator[SiteFinding]:
     """Yield a warning about the `classes` that are rare in all `surveys` together, not counting withheld ones."""
     named = {site: _named(survey) for site, survey in surveys.items() if survey.class_patients}
     patients: Counter[_Key] = Counter()
@@ -76,11 +73,11 @@ def _rare_everywhere(classes: Mapping[_Key, str], surveys: Mapping[str, Survey])
     rare = {key: name for key, name in classes.items() if patients[key] < FEWEST_PATIENTS}
     if not rare:
         return
-    warning = DataWarning(
+    warning = Finding(
         code=Code.CLASS_TINY,
         sites=tuple(site for site, own in named.items() if own.keys() & rare),
         message=f"classes have fewer than {FEWEST_PATIENTS} patients to learn from across all sites: "
         f"{listed(rare.values())}",
         remedy="Check their spelling. Add patients, or merge each with a similar class.",
     )
-    yield DataFinding(warning)
+    yield SiteFinding(warning)

@@ -2,117 +2,67 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 
 from fedward_autoconfig.inputs.channels import are_shared
-from fedward_cli.records import DataWarning
 from fedward_cli.records.preparation import common_statement, sites_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics, TargetStatistics
-from fedward_protocol.findings import SEE_CHECK, Code
+from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.text import listed
 
-if TYPE_CHECKING:
-    from fedward_protocol.findings import SiteFinding
 
+def of_site(
+    site: str, findings: Iterable[SiteFinding], *, are_skipped: bool = False, small_groups: Sequence[str] = ()
+) -> Iterator[SiteFinding]:
+    """Add the site and the number of cases to a dataset's findings, for a run's report.
 
-@dataclass(frozen=True, slots=True)
-class DataFinding:
-    """A warning about a site's data, with details that only the terminal shows.
-
-    `cases` has the names of the affected cases. `hint` is extra advice, such as a setting to add, and may name the
-    columns of the site's tables.
+    A finding whose code is among `small_groups` gets no number, because that would describe too few patients.
     """
-
-    warning: DataWarning
-    cases: tuple[str, ...] = ()
-    hint: str = ""
-
-    @property
-    def remedy(self) -> str:
-        """The warning's remedy, for places in which `hint` follows it."""
-        return self.warning.remedy.removesuffix(SEE_CHECK) if self.hint else self.warning.remedy
-
-    def as_fact(self) -> DataFinding:
-        """Return this finding as one that needs no action."""
-        return replace(self, warning=self.warning.model_copy(update={"needs_action": False}))
-
-    def __str__(self) -> str:
-        warning = self.warning
-        cases = f" ({listed(self.cases, 3)})" if self.cases else ""
-        remedy = "".join(f"\n    {line}" for line in (self.remedy, *self.hint.splitlines()) if line)
-        where = f"{listed(warning.sites)}: " if warning.sites else ""
-        return f"{where}{warning.code}: {warning.message}{cases}{remedy}"
-
-
-def of_notices(
-    site: str, notices: Sequence[SiteFinding], *, are_skipped: bool = False, small_groups: Sequence[str] = ()
-) -> Iterator[DataFinding]:
-    """Convert a site's notices, and keep what can name its patients apart from the warning that is passed on.
-
-    A warning whose code is among `small_groups` gets no number of cases, because that would describe too few patients.
-    """
-    for notice in notices:
-        count = 0 if notice.code in small_groups else len(notice.cases)
-        message = _with_count(notice.message, count, are_skipped=are_skipped)
-        warning = DataWarning(
-            code=notice.code,
-            sites=(site,),
-            message=message,
-            remedy=notice.finding.remedy,
-            statement=notice.message,
-            skipped=count if are_skipped else 0,
-            affected=0 if are_skipped else count,
-            alternatives=notice.finding.alternatives,
-            needs_action=notice.finding.needs_action,
-        )
-        yield DataFinding(warning, notice.cases, notice.hint)
-
-
-def _with_count(statement: str, count: int, *, are_skipped: bool) -> str:
-    effect = "skipped" if are_skipped else "affected"
-    return f"{statement}; {count} case{'' if count == 1 else 's'} {effect}" if count else statement
-
-
-def by_cause(findings: Sequence[DataFinding]) -> list[DataFinding]:
-    """Merge the findings that ask for the same action into one, with all of their sites and cases."""
-    groups: dict[tuple[object, str], list[DataFinding]] = {}
     for each in findings:
-        groups.setdefault((each.warning.cause, each.hint), []).append(each)
+        count = 0 if each.code in small_groups else len(each.cases)
+        yield each.changed(sites=(site,), count=count, are_skipped=are_skipped)
+
+
+def by_cause(findings: Iterable[SiteFinding]) -> list[SiteFinding]:
+    """Merge the findings that ask for the same action into one, with all of their sites and cases."""
+    groups: dict[tuple[object, str], list[SiteFinding]] = {}
+    for each in findings:
+        groups.setdefault((each.finding.cause, each.hint), []).append(each)
     merged = []
     for (_, hint), group in groups.items():
-        warnings = [each.warning for each in group]
-        code, remedy, needs_action = warnings[0].cause
-        sites, message = sites_of(warnings), common_statement(warnings)
-        skipped = sum(each.skipped for each in warnings)
-        warning = DataWarning(
-            code=code, sites=sites, message=message, remedy=remedy, skipped=skipped, needs_action=needs_action
-        )
+        shared = [each.finding for each in group]
+        sites = sites_of(shared)
         # Sites can give their cases the same names.
-        cases = (
-            f"{case} at {listed(each.warning.sites)}" if len(each.warning.sites) < len(sites) else case
+        cases = dict.fromkeys(
+            f"{case} at {listed(each.finding.sites)}" if len(each.finding.sites) < len(sites) else case
             for each in group
             for case in each.cases
         )
-        merged.append(DataFinding(warning, tuple(dict.fromkeys(cases)), hint))
+        finding = shared[0].changed(sites=sites, message=common_statement(shared), count=len(cases))
+        merged.append(SiteFinding(finding, tuple(cases), hint))
     return merged
 
 
-def in_full(findings: Sequence[DataFinding]) -> Iterator[str]:
+def with_details(found: SiteFinding) -> str:
+    """Format a finding for the terminal, which alone shows its cases and its hint."""
+    finding = found.finding
+    text = f"{listed(finding.sites)}: " if finding.sites else ""
+    text += f"{finding.code}: {finding.message}"
+    if finding.count:
+        effect = "skipped" if finding.are_skipped else "affected"
+        text += f"; {finding.count} case{'' if finding.count == 1 else 's'} {effect}"
+    if found.cases:
+        text += f" ({listed(found.cases, 3)})"
+    return "\n    ".join(filter(None, (text, found.remedy, *found.hint.splitlines())))
+
+
+def in_full(findings: Iterable[SiteFinding]) -> Iterator[str]:
     """Yield one warning with its remedy for each cause that needs action."""
-    for message in describe_causes([each for each in findings if each.warning.needs_action]):
-        yield f"warning: {message}"
-
-
-def describe_causes(findings: Sequence[DataFinding]) -> Iterator[str]:
-    """Yield one message for each cause, with its sites, its cases and its remedy."""
-    for each in by_cause(findings):
-        message = _with_count(each.warning.message, len(each.cases), are_skipped=bool(each.warning.skipped))
-        counted = each.warning.model_copy(update={"message": message})
-        yield str(replace(each, warning=counted))
+    for each in by_cause(each for each in findings if each.finding.needs_action):
+        yield f"warning: {with_details(each)}"
 
 
 @dataclass(slots=True)
@@ -123,7 +73,7 @@ class SiteData:
     """
 
     statistics: dict[str, Statistics] = field(default_factory=dict)
-    findings: list[DataFinding] = field(default_factory=list)
+    findings: list[SiteFinding] = field(default_factory=list)
     usable: dict[str, tuple[int, int]] = field(default_factory=dict)
     """The numbers of usable cases and of patients, by site."""
     inventory: list[str] = field(default_factory=list)
@@ -132,7 +82,7 @@ class SiteData:
     """Whether a site declares the patient of every case, by site."""
     near_copies: list[set[tuple[str, str]]] = field(default_factory=list)
     """The groups of near-duplicates, with the site and the name of each case. They are never stored."""
-    refusals: list[DataFinding] = field(default_factory=list)
+    refusals: list[SiteFinding] = field(default_factory=list)
     """One finding for each site whose dataset could not be opened."""
     splits: dict[str, SplitSizes] = field(default_factory=dict)
     """The number of patients in each split, also at the sites that are too small for statistics."""
@@ -160,10 +110,10 @@ class SiteData:
         names = {class_name(each.name): each.name for site in self.statistics.values() for each in site.targets}
         return list(names.values())
 
-    def unsolved(self, channels: Sequence[str] = ()) -> list[DataFinding]:
+    def unsolved(self, channels: Sequence[str] = ()) -> list[SiteFinding]:
         """Return the data warnings that still apply to a job that reads only these channels."""
         solved = (Code.CHANNELS_DIFFER,) if are_shared(channels, self.statistics.values()) else ()
-        return [each for each in self.findings if each.warning.code not in solved]
+        return [each for each in self.findings if each.code not in solved]
 
 
 def _scaled(target: TargetStatistics, factor: float) -> TargetStatistics:

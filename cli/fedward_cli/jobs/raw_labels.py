@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.findings import DataFinding
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.records import DataWarning
 from fedward_operator.hub.numbering import Mismatch, Numbering, compare_numberings, reads_files_itself
+from fedward_protocol.findings import Finding, SiteFinding
 
 
 def check_numbering(job: JobFile) -> None:
@@ -17,11 +16,11 @@ def check_numbering(job: JobFile) -> None:
         raise InputError(*fatal)
 
 
-def raw_label_findings(job: JobFile) -> Iterator[DataFinding]:
+def raw_label_findings(job: JobFile) -> Iterator[SiteFinding]:
     """Warn about the differences with which a job runs, because it may convert the numbers, or has begun."""
     for each in _mismatches(job):
         remedy = f"{each.remedy[0].upper()}{each.remedy[1:]}."
-        yield DataFinding(DataWarning(code=each.code, sites=each.sites, message=each.message, remedy=remedy))
+        yield SiteFinding(Finding(code=each.code, sites=each.sites, message=each.message, remedy=remedy))
 
 
 def _mismatches(job: JobFile) -> Iterator[Mismatch]:

@@ -34,9 +34,9 @@ from fedward_cli.records import (
     scores_of,
     write_record,
 )
-from fedward_cli.records.findings import DATA_CHANGED
 from fedward_protocol.advice import Advice
 from fedward_protocol.files import write_file
+from fedward_protocol.findings import Code
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.plan import Plan
 from fedward_protocol.text import listed
@@ -207,7 +207,7 @@ def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
     yield from notes
     for site in plan.sites:
         if _mark_of_change(folder, site).exists() and not any(note.site == site for note in notes):
-            yield Problem(reason=DATA_CHANGED, detail="files have changed since the run was planned", site=site)
+            yield Problem(reason=Code.DATA_CHANGED, detail="files have changed since the run was planned", site=site)
     optimizer = plan.training.optimizer
     earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
     for result in sorted(earlier, key=lambda each: each.rounds_planned):

@@ -8,9 +8,9 @@ from pathlib import Path
 from fedward_cli.jobs.findings import SiteData, in_full
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.privacy.account import allowance_of
-from fedward_cli.records import WARNINGS, DataWarning, Warnings, parse, write_record
+from fedward_cli.records import WARNINGS, Warnings, parse, write_record
 from fedward_cli.records.preparation import severity_of
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 
 
@@ -22,10 +22,10 @@ def review_findings(
     If `only` names sites, what is stored about the others stays: repairing their data does not repair a trained model.
     """
     findings = found.unsolved(plan.data.modalities)
-    for line in in_full([each for each in findings if severity_of(each.warning) == "warning"]):
+    for line in in_full([each for each in findings if severity_of(each.finding) == "warning"]):
         say(line)
     classes = {site: each.targets for site, each in found.statistics.items() if each.targets}
-    warnings = tuple(each.warning for each in findings)
+    warnings = tuple(each.finding for each in findings)
     record = Warnings(warnings=warnings, classes=classes if _may_count(job, plan) else {})
     path = out / WARNINGS
     if only is not None and path.exists():
@@ -36,7 +36,7 @@ def review_findings(
 def _updated(stored: Warnings, fresh: Warnings, sites: Set[str]) -> Warnings:
     """Return the stored record with the fresh entries about `sites`; `record_near_copies` adds near-duplicates."""
 
-    def is_replaced(warning: DataWarning) -> bool:
+    def is_replaced(warning: Finding) -> bool:
         return warning.code != Code.NEAR_COPIES and not sites.isdisjoint(warning.sites)
 
     kept = [each for each in stored.warnings if not is_replaced(each)]

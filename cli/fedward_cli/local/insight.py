@@ -11,8 +11,8 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.continuation import EARLIER
 from fedward_cli.privacy.account import allowance_of
 from fedward_cli.records import RESULT, Problem, Result, read_result
-from fedward_cli.records.findings import LABELS_CONTRADICTED, WRONG_LABELS_LEARNT
 from fedward_cli.report.findings.labels import contradicted_cases
+from fedward_protocol.findings import Code
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.label_check.verdicts import NO_FAULT
 from fedward_protocol.plan import Plan
@@ -48,7 +48,7 @@ def wrong_labels_learnt(result: Result, folder: Folder) -> Iterator[Problem]:
                 faults[site.name] = (code, before.rounds_done)
     for name, (code, rounds) in faults.items():
         yield Problem(
-            reason=WRONG_LABELS_LEARNT,
+            reason=Code.WRONG_LABELS_LEARNT,
             site=name,
             round=rounds,
             detail=f"the first {rounds} of {result.rounds_done} rounds learnt from labels that looked wrong ({code})",
@@ -70,7 +70,7 @@ def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> I
         may_leave = allowance_of(plan, site.name, job.policies[site.name].spec).min_cases <= 1
         if has_no_common_fault and may_leave and contradicted_cases(folder, plan, site.name):
             yield Problem(
-                reason=LABELS_CONTRADICTED,
+                reason=Code.LABELS_CONTRADICTED,
                 site=site.name,
                 detail="the model confidently disagrees with the ground truth of at least one case",
                 remedy="The model may be mistaken. If the label is wrong, correct it and retrain with a new --out.",

@@ -21,12 +21,11 @@ from fedward_cli.local.overlap import (
     overlap_with_ancestors,
     overlap_within_run,
 )
-from fedward_cli.records import WARNINGS, DataWarning, Problem, Result, Warnings, parse, write_record
-from fedward_cli.records.findings import OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
+from fedward_cli.records import WARNINGS, Problem, Result, Warnings, parse, write_record
 from fedward_cli.report.wording import plural
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.splits import Split
@@ -47,7 +46,7 @@ def with_overlap(result: Result, folder: Folder, job: JobFile, own: Overlap, ear
 
     for name in (site.name for site in result.sites if left_out_as_seen(folder, site.name)):
         detail = "cases whose patients or scans the model has seen are not scored; the site's trainer log names them"
-        problems += (Problem(reason=SEEN_CASES_LEFT_OUT, site=name, detail=detail),)
+        problems += (Problem(reason=Code.SEEN_CASES_LEFT_OUT, site=name, detail=detail),)
 
     affected = {each.site for each in (*own.seen, *earlier.seen) if each.member.split == Split.TEST}
     sites = []
@@ -83,7 +82,7 @@ def scored_after_training(
             "the search for near-duplicates of the model's training data is incomplete, because scans have been "
             "moved, changed or excluded since they were used"
         )
-        yield Problem(reason=OVERLAP_UNKNOWN, detail=detail)
+        yield Problem(reason=Code.OVERLAP_UNKNOWN, detail=detail)
     for (site, split), seen in sorted(_by_site_and_split(overlap.seen).items()):
         patients = f"some {split} patients"
         if _may_count(seen, plan, job):
@@ -128,16 +127,16 @@ def record_near_copies(
 
 def _near_duplicate_warning(
     overlap: Overlap, job: JobFile, plan: Plan, groups: Sequence[set[tuple[str, str]]]
-) -> DataWarning:
+) -> Finding:
     from fedward_imaging.datasets.near_duplicates.cases import REMEDY
 
     if not overlap.seen:
         sites = tuple(sorted({site for group in groups for site, _ in group}))
         if overlap.gaps:
             message = "some scans are near-duplicates, and the job's own code may train on one and score the other"
-            return DataWarning(code=Code.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
+            return Finding(code=Code.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
         message = "some scans are near-duplicates, but no scored case was found to have one in the training set"
-        return DataWarning(code=Code.NEAR_COPIES, sites=sites, message=message, needs_action=False)
+        return Finding(code=Code.NEAR_COPIES, sites=sites, message=message, severity="note")
     cases = "some scored cases"
     if _may_count(overlap.seen, plan, job):
         counts = Counter(each.member.split for each in overlap.seen)
@@ -146,7 +145,7 @@ def _near_duplicate_warning(
             cases = f"at least {cases}"
     message = f"the model was {_verb(overlap.seen)} on a near-duplicate of {cases}, so the scores may be too high"
     sites = tuple(sorted({each.site for each in overlap.seen}))
-    return DataWarning(code=Code.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
+    return Finding(code=Code.NEAR_COPIES, sites=sites, message=message, remedy=REMEDY)
 
 
 def _may_count(seen: Sequence[SeenCase], plan: Plan, job: JobFile | None) -> bool:

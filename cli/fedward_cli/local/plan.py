@@ -13,7 +13,7 @@ from typing import Any
 from fedward import forkserver, tensor_roles
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.duration import estimated_duration, estimated_phases, shorter_run
-from fedward_cli.jobs.findings import SiteData, in_full
+from fedward_cli.jobs.findings import SiteData, in_full, with_details
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
@@ -157,7 +157,7 @@ def caveats(job: JobFile) -> Iterator[str]:
         findings = job.site_data.unsolved(job.job.spec.data.modalities)
         yield from in_full(findings)
     else:
-        yield from (f"warning: {finding}" for finding in opt_out_findings(job))
+        yield from (f"warning: {with_details(finding)}" for finding in opt_out_findings(job))
     yield from (f"warning: {each}" for each in job.cautions())
     if warning := direction_warning(evaluation_of(job.job.spec), job.job.spec.data.regions):
         yield f"warning: {warning}"

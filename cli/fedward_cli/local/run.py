@@ -16,7 +16,7 @@ from fedward_cli.folders.run import Folder, locked
 from fedward_cli.jobs.automatic import configure_job, has_begun
 from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.duration import announce_duration
-from fedward_cli.jobs.findings import SiteData
+from fedward_cli.jobs.findings import SiteData, with_details
 from fedward_cli.jobs.guarantees import gaps_in_guarantee
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import gpu_shortage, gpu_warning
@@ -164,9 +164,9 @@ def _review_declarations(folder: Folder, job: JobFile, say: Callable[[str], None
     """
     findings = [*opt_out_findings(job), *raw_label_findings(job)]
     for finding in findings:
-        say(f"warning: {finding}")
+        say(f"warning: {with_details(finding)}")
     if not is_complete and (findings or (folder.out / WARNINGS).exists()):
-        write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
+        write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.finding for each in findings)))
 
 
 def _completed_before(folder: Folder) -> Result | None:

@@ -7,13 +7,21 @@ from pathlib import Path
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
-from fedward_cli.records import WARNINGS, DataWarning, Problem, Warnings, write_record
+from fedward_cli.records import WARNINGS, Problem, Warnings, write_record
 from fedward_operator import conditions, reasons
 from fedward_operator.api.statuses import EndedJobDict
 from fedward_operator.hub import cautions
+from fedward_protocol.datasets.inspection import Problem as CaseProblem
+from fedward_protocol.findings import SENTENCES, Finding
+from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.wire import federation_pb2 as pb
 
 _REMEDY = "Look it up in docs/reference/troubleshooting.md. At the hospital, fedward data check shows the details."
+_SENTENCES = {
+    **SENTENCES,
+    **{reason.value: describe(reason) for reason in Reason},
+    CaseProblem.FOLDER_UNREADABLE.value: "a folder cannot be read",
+}
 
 
 def write_cluster_job(
@@ -32,7 +40,7 @@ def write_cluster_job(
         write_record(folder.out / WARNINGS, Warnings(warnings=tuple(warnings)))
     elif inspected.get("reason") == reasons.WARNINGS_FOUND:
         message = f"the hospitals' data had warnings: {inspected.get('message', '')}"
-        summary = DataWarning(code=reasons.WARNINGS_FOUND, sites=(), message=message, remedy=_REMEDY)
+        summary = Finding(code=reasons.WARNINGS_FOUND, sites=(), message=message, remedy=_REMEDY)
         write_record(folder.out / WARNINGS, Warnings(warnings=(summary,)))
     doubts = conditions.find(current, cautions.CONDITION)
     failure = Problem(reason=status.get("reason") or "Unknown", detail=status.get("message") or "")
@@ -47,8 +55,9 @@ def write_cluster_job(
     return write_ended_job(folder, attempt, started_at, ending, history, model, status.get("image"))
 
 
-def _warning(code: str, sites: Iterable[str], count: int | None = None) -> DataWarning:
-    message = f"the comparison of the hospitals' data reported {code}"
+def _warning(code: str, sites: Iterable[str], count: int | None = None) -> Finding:
+    """Give a code its sentence, because the hub has no message. A site of another release can send unknown codes."""
+    message = _SENTENCES.get(code, "the inspection of the data had a warning")
     if count is not None:
-        message = f"the inspection of the data reported {code}, with a count of {count}"
-    return DataWarning(code=code, sites=tuple(sites), message=message, remedy=_REMEDY)
+        message += f" (count: {count})"
+    return Finding(code=code, sites=tuple(sites), message=message, remedy=_REMEDY)

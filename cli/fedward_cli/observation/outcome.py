@@ -42,7 +42,6 @@ from fedward_cli.records import (
     SiteResult,
 )
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
-from fedward_cli.records.findings import NOT_EVALUATED
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.rounds import pooled_aucs
@@ -52,6 +51,7 @@ from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
+from fedward_protocol.findings import Code
 from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
@@ -128,11 +128,11 @@ def result_of(
     )
     advice = commands_for(task).if_untrained(plan) if task else ""
     advice = "; otherwise ".join(filter(None, [unchanged.likely_cause(plan), advice]))
-    unmeasured = [Problem.of(NOT_EVALUATED, text) for text in departures(history)]
+    unmeasured = [Problem.of(Code.NOT_EVALUATED, text) for text in departures(history)]
     is_reported = plan.evaluation.metric in status.metrics
     is_expected = plan.evaluation.metric and plan.data.validation_fraction and not plan.only_tests
     if ending.state == "Completed" and plan.compares_on_samples:
-        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps_of_samples(plan, history)]
+        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in gaps_of_samples(plan, history)]
     elif ending.state == "Completed" and is_expected and not (is_reported or noisy):
         detail = (
             f"no site reported {plan.evaluation.metric} (evaluation.metric), so validation did not select the model"
@@ -141,14 +141,14 @@ def result_of(
             detail = Advice(f"{detail}. It may have been NaN at every site", unchanged.NAN_REMEDY)
         unmeasured.append(Problem.of(Reason.BAD_METRICS, detail))
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
-        unmeasured.append(Problem.of(NOT_EVALUATED, _UNSCORED))
+        unmeasured.append(Problem.of(Code.NOT_EVALUATED, _UNSCORED))
     if ending.state == "Completed" and evaluations:
-        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in validated_only_healthy(plan, history)]
+        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in validated_only_healthy(plan, history)]
         unfitted = status.best_sites.missing
-        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions, unfitted)]
+        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions, unfitted)]
         untested = [site for site in untested_sites(plan, evaluations) if site in unfitted]
-        unmeasured += [Problem.of(NOT_EVALUATED, missing_test(plan, [site]), site=site) for site in untested]
-        unmeasured += [Problem.of(NOT_EVALUATED, text) for text in missing_subgroups(plan, subgroups)]
+        unmeasured += [Problem.of(Code.NOT_EVALUATED, missing_test(plan, [site]), site=site) for site in untested]
+        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in missing_subgroups(plan, subgroups)]
     forecasts = set(unscored_warning(plan))  # by now it is known whether there is a score
     return Result(
         state=ending.state,

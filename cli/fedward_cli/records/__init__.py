@@ -33,7 +33,6 @@ from fedward_cli.records.preparation import (
     Warnings,
     read_configuration,
     read_data_check,
-    read_warnings,
 )
 from fedward_cli.records.reading import read_result, scores_of
 from fedward_cli.records.result import (
@@ -50,7 +49,6 @@ from fedward_cli.records.result import (
 )
 from fedward_cli.records.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
 from fedward_cli.records.scores import SPLITS, Score, Split
-from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.records import Record
 
 __all__ = [
@@ -65,7 +63,6 @@ __all__ = [
     "ClosedRound",
     "ComparedScore",
     "Configuration",
-    "DataWarning",
     "Duration",
     "EXAMPLES",
     "LABELS",
@@ -104,7 +101,6 @@ __all__ = [
     "read_data_check",
     "read_result",
     "read_rounds",
-    "read_warnings",
     "scores_of",
     "shown_metric",
     "write_record",

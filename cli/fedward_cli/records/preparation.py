@@ -4,53 +4,59 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
 from fedward_cli.records.files import CONFIGURATION, WARNINGS, parse
-from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.statistics import TargetStatistics
-from fedward_protocol.findings import Code, Severity
+from fedward_protocol.findings import Finding, Mark, Severity
 from fedward_protocol.records import Record
 from fedward_protocol.text import any_of, listed
 
-_NOTES = (
-    Code.LABEL_INTENSITY_UNUSUAL,
-    Code.CASES_REPEATED,
-    Code.NAMES_MATCHED,
-)
-"""The data warnings that a run reports only as notes, because sound datasets have them too."""
 _MAX_STATEMENTS = 6
 
 
-def common_statement(warnings: Sequence[DataWarning]) -> str:
+def common_statement(warnings: Sequence[Finding]) -> str:
     """Return one sentence that stands for several sites' warnings about the same problem."""
-    groups: dict[tuple[str, str], list[DataWarning]] = {}
+    groups: dict[str, list[Finding]] = {}
     for warning in warnings:
-        groups.setdefault(warning.fact, []).append(warning)
+        # Sites with the same statement share a sentence, and so do all that have alternatives.
+        groups.setdefault("" if warning.alternatives else warning.message, []).append(warning)
     everywhere = sites_of(warnings)
     parts = []
-    for (_, statement), group in groups.items():
+    for statement, group in groups.items():
         where = "" if len(sites_of(group)) in (0, len(everywhere)) else f"at {listed(sites_of(group))}, "
         parts.append(where + (statement or any_of(part for each in group for part in each.alternatives)))
     return listed(parts, _MAX_STATEMENTS, "; ")
 
 
-def sites_of(warnings: Sequence[DataWarning]) -> tuple[str, ...]:
+def sites_of(warnings: Sequence[Finding]) -> tuple[str, ...]:
     """Return each site that one of the warnings concerns."""
     return tuple(dict.fromkeys(site for each in warnings for site in each.sites))
 
 
-def severity_of(warning: DataWarning) -> Severity:
+def severity_of(warning: Finding) -> Severity:
     """Return whether a run shows a warning about its data as a warning, or only as a note."""
-    return "warning" if warning.needs_action and warning.code not in _NOTES else "note"
+    return "warning" if warning.needs_action and warning.code not in Mark.NOTE.codes else "note"
+
+
+def _migrated(stored: Any) -> Any:
+    """Convert a warning of a release before 0.13, whose message ends with its number of cases."""
+    if not isinstance(stored, dict) or "severity" in stored:
+        return stored
+    return stored | {
+        "severity": "warning" if stored.get("needsAction", True) else "note",
+        "message": stored.get("statement") or stored.get("message"),
+        "count": stored.get("skipped") or stored.get("affected", 0),
+        "areSkipped": bool(stored.get("skipped")),
+    }
 
 
 class Warnings(Record):
     """`warnings.json`: the warnings of the data check that runs before training."""
 
-    warnings: tuple[DataWarning, ...] = ()
+    warnings: tuple[Annotated[Finding, BeforeValidator(_migrated)], ...] = ()
     classes: dict[str, tuple[TargetStatistics, ...]] = Field(default={}, exclude_if=lambda value: not value)
     """The training and validation cases of each class, by site; empty if the job protects such counts."""
 
@@ -97,11 +103,6 @@ class _StoredConfiguration(Configuration):
     def migrated(self) -> Configuration:
         fields = {name: getattr(self, name) for name in Configuration.model_fields}
         return Configuration(**fields | ({"schema_version": 2} if self.is_given_exactly else {}))
-
-
-def read_warnings(out: Path) -> tuple[DataWarning, ...]:
-    """Read `warnings.json`, if it exists."""
-    return read_data_check(out).warnings
 
 
 def read_data_check(out: Path) -> Warnings:

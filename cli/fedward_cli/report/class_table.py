@@ -7,14 +7,6 @@ from collections.abc import Mapping, Sequence
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import TargetStatistics
-from fedward_protocol.findings import Code
-
-TABULATED = (
-    Code.CLASS_TINY,
-    Code.CLASSES_DIFFER,
-    Code.LABEL_NAME_WITHHELD,
-)
-"""The codes of the data warnings that the table replaces, unless they need action."""
 
 
 def class_table(sites: Mapping[str, Sequence[TargetStatistics]]) -> Table:

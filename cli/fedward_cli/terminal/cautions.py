@@ -4,40 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedward_cli.records.findings import LABELS_CONTRADICTED
-from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.labels import contradicted_cases
 from fedward_cli.report.wording import plural
 from fedward_cli.runs import Run
-from fedward_protocol.findings import Code, Finding
-from fedward_protocol.label_check.verdicts import NOT_REPORTED, WARNINGS
+from fedward_protocol.findings import Code, Finding, Mark
 from fedward_protocol.text import listed
-
-_BACKGROUND = (
-    *TABULATED,
-    LABELS_CONTRADICTED,
-    NOT_REPORTED,
-    Code.LABEL_INTENSITY_UNUSUAL,
-    Code.NEAR_COPIES,
-)
-"""The codes whose notes sound runs have too, and which do not mean that a score is wrong.
-
-A warning with such a code is printed, and so is a note with any other code. A new caution is thus never hidden.
-"""
-_UNDERMINING_SCORES = (
-    *WARNINGS,
-    Code.NEAR_COPIES,
-    Code.PATIENT_UNKNOWN,
-    Code.SAME_PATIENT_SUSPECTED,
-    Code.SPLIT_NOT_APPLIED,
-)
-"""The codes of wrong labels and of data leakage, which follow the scores even if they were printed before training."""
 
 
 def is_for_report_only(finding: Finding) -> bool:
     """Return whether a finding neither needs action nor casts doubt on a score."""
-    return finding.severity == "note" and finding.code in _BACKGROUND
+    return finding.severity == "note" and finding.code in (Mark.QUIET | Mark.TABULATED).codes
 
 
 def findings(run: Run, printed: Sequence[str] = ()) -> Iterator[str]:
@@ -72,7 +49,7 @@ def finding_line(finding: Finding) -> str:
 
 def is_needless_repeat(finding: Finding, printed: Sequence[str]) -> bool:
     """Return whether a warning is among the `printed` messages, and casts no doubt on the scores."""
-    if finding.severity != "warning" or finding.code in _UNDERMINING_SCORES:
+    if finding.severity != "warning" or finding.code in Mark.UNDERMINES.codes:
         return False
     statement = finding.message.removesuffix(".").casefold()
     for message in printed:
@@ -88,5 +65,7 @@ def _pages(finding: Finding, run: Run) -> Iterator[str]:
     The lines may name cases. Only terminal output does so, because reports are shared with others.
     """
     for site, page in label_pages(finding, run).items():
-        cases = contradicted_cases(run.files, run.required_plan(), site) if finding.code == LABELS_CONTRADICTED else []
+        cases = (
+            contradicted_cases(run.files, run.required_plan(), site) if finding.code == Code.LABELS_CONTRADICTED else []
+        )
         yield f"  see {listed(cases, 3)} in {run.folder / page}" if cases else f"  see {run.folder / page}"

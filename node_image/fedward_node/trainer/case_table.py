@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedward.scores import CaseScores
-from fedward_protocol.datasets.unsuitable_scans import ASSUMPTIONS
+from fedward_protocol.findings import Mark
 from fedward_protocol.label_check.findings import CaseFinding
 from fedward_protocol.plan import Evaluation, metric_name
 from fedward_protocol.scores.known_metrics import by_relevance, is_error
@@ -86,5 +86,5 @@ def _rows_of_scans(split: str, scores: CaseScores) -> list[dict[str, Any]]:
             row[f"probability_{name}"] = float(probability)
     for row, notes in zip(rows, scores.notes or (), strict=False):
         # As in a prediction, an assumption is stated once for all scans.
-        row[_SCAN_NOTES] = ". ".join(text for cause, text in notes if cause not in ASSUMPTIONS)
+        row[_SCAN_NOTES] = ". ".join(text for cause, text in notes if cause not in Mark.ASSUMPTION.codes)
     return rows

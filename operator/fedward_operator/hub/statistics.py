@@ -16,15 +16,15 @@ from fedward_operator.api.site import PublishedDataset
 from fedward_operator.api.typed_dicts import DataWarningInStatusDict
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.pods import Problem
-from fedward_protocol.datasets.comparison import Difference, compare_sites
+from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.datasets.inspection import Problem as CaseProblem
 from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import SENTENCES, Code, Finding
 from fedward_protocol.text import listed
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
-_KNOWN_CODES = frozenset((*Code, *CaseProblem))
+_KNOWN_CODES = frozenset((*SENTENCES, *CaseProblem))
 _WITHOUT_ACTION = ("SpacingMixed",)
 """The warnings that sites of 0.12 still send, and that need no action."""
 _NOT_INSPECTED = "the dataset inspection has not produced statistics yet (see kubectl describe spol at the site)"
@@ -95,7 +95,7 @@ class SharedData:
 
     def _unsolved(
         self, targets: Collection[str], channels: Sequence[str]
-    ) -> tuple[list[Difference], dict[str, dict[str, int]]]:
+    ) -> tuple[list[Finding], dict[str, dict[str, int]]]:
         """Return the differences between the sites that a job leaves unsolved, and each site's counts by code."""
         solved: set[str] = set(_WITHOUT_ACTION)
         if are_shared(channels, self.statistics.values()):

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
 from itertools import combinations
 
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.data_warnings import DataWarning
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.text import listed
 
 _CONTRAST = 150.0
@@ -23,22 +21,7 @@ _Labels = list[dict[str, LabelStatistics]]
 """For each label, its statistics by the name of each site that declares it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Difference:
-    """A way in which the datasets of several sites differ that can harm a common model; see `DataWarning`."""
-
-    code: Code
-    sites: tuple[str, ...]
-    message: str
-    remedy: str
-    needs_action: bool = field(default=True, compare=False, kw_only=True)
-
-    def as_warning(self) -> DataWarning:
-        """Return the record that is stored and shown."""
-        return DataWarning(**asdict(self))
-
-
-def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str] = ()) -> list[Difference]:
+def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str] = ()) -> list[Finding]:
     """Compare dimensions, channels, intensities and labels. The order of the sites has no effect.
 
     With `targets`, or if the sites have classes and no labels to segment, classes are compared instead of labels.
@@ -67,7 +50,7 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
     ]
 
 
-def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Difference]:
+def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Finding]:
     """Return warnings about each of `targets` whose classes differ between the sites."""
     return [difference for target in targets for difference in _classes(sites, target)]
 
@@ -80,14 +63,16 @@ def _by_site(values: Mapping[str, str]) -> str:
     return listed((f"{value} at {listed(sites)}" for value, sites in groups.items()), separator="; ")
 
 
-def _dimensions(sites: _Sites) -> Iterator[Difference]:
+def _dimensions(sites: _Sites) -> Iterator[Finding]:
     dimensions = {site: f"{len(each.spacing)}D" for site, each in sites.items()}
     if len(set(dimensions.values())) > 1:
         remedy = "Train separate jobs, or export the volumes as slices."
-        yield Difference(Code.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
+        yield Finding(
+            code=Code.DIMENSIONS_DIFFER, sites=tuple(sites), message=f"images are {_by_site(dimensions)}", remedy=remedy
+        )
 
 
-def _channels(sites: _Sites) -> Iterator[Difference]:
+def _channels(sites: _Sites) -> Iterator[Finding]:
     channels: dict[str, dict[str, ChannelStatistics]] = defaultdict(dict)
     for site, each in sites.items():
         for channel in each.channels:
@@ -100,12 +85,14 @@ def _channels(sites: _Sites) -> Iterator[Difference]:
             "automatically configured segmentation job trains on the available ones. For other jobs, set "
             "data.modalities to the channels that all sites have."
         )
-        yield Difference(Code.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
+        yield Finding(
+            code=Code.CHANNELS_DIFFER, sites=lacking, message=f"the channels are {_by_site(names)}", remedy=remedy
+        )
     for name, found in channels.items():
         yield from _intensities(name, found, sites)
 
 
-def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: _Sites) -> Iterator[Difference]:
+def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: _Sites) -> Iterator[Finding]:
     # Other channels are scaled scan by scan, so their range does not matter: in MRI it varies by powers of ten.
     calibrated = {site: channel for site, channel in sites.items() if channel.hounsfield}
     if not calibrated:
@@ -115,7 +102,7 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: 
         remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
         if not is_ct(name):
             remedy = "If all of these scans are CT, name the channel CT in every dataset.json."
-        yield Difference(Code.INTENSITIES_DIFFER, others, message, remedy)
+        yield Finding(code=Code.INTENSITIES_DIFFER, sites=others, message=message, remedy=remedy)
     # Whole scans are comparable only with each other, as in a study without masks.
     compared = {site: each for site, each in calibrated.items() if statistics[site].describes_foreground(each)}
     if not any(each.labels for each in statistics.values()):
@@ -128,14 +115,14 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics], statistics: 
         means = {site: f"{channel.mean:.0f} HU" for site, channel in compared.items()}
         message = f"the mean foreground intensity of channel {name} is {_by_site(means)}"
         remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
-        yield Difference(Code.INTENSITIES_DIFFER, tuple(compared), message, remedy)
+        yield Finding(code=Code.INTENSITIES_DIFFER, sites=tuple(compared), message=message, remedy=remedy)
 
 
 def _name(label: Mapping[str, LabelStatistics]) -> str:
     return next(iter(label.values())).name
 
 
-def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
+def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Finding]:
     missing: dict[tuple[str, ...], list[str]] = defaultdict(list)
     for site in sites:
         if names := tuple(_name(label) for label in labels if site not in label):
@@ -147,17 +134,17 @@ def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
             'must also list it under "undrawn". To learn only the common labels, name them in the job\'s '
             "data.regions."
         )
-        yield Difference(Code.LABELS_DIFFER, tuple(lacking), message, remedy)
+        yield Finding(code=Code.LABELS_DIFFER, sites=tuple(lacking), message=message, remedy=remedy)
 
 
-def _overlap(sites: _Sites) -> Iterator[Difference]:
+def _overlap(sites: _Sites) -> Iterator[Finding]:
     kinds = {site: "can overlap" if each.overlapping else "are mutually exclusive" for site, each in sites.items()}
     if len(set(kinds.values())) > 1:
         remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
-        yield Difference(Code.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
+        yield Finding(code=Code.OVERLAP_DIFFERS, sites=tuple(sites), message=f"labels {_by_site(kinds)}", remedy=remedy)
 
 
-def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[Difference]:
+def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[Finding]:
     found = {
         site: next((each.classes for each in targets if class_name(each.name) == class_name(target)), ())
         for site, targets in sites.items()
@@ -181,4 +168,10 @@ def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> It
         if apart:
             remedy += f" If {listed(apart, 3, ', or ')} mean the same, use one of the names at every site."
         needs_action = bool(apart) or not all(counts.values())
-        yield Difference(Code.CLASSES_DIFFER, lacking, message, remedy, needs_action=needs_action)
+        yield Finding(
+            code=Code.CLASSES_DIFFER,
+            sites=lacking,
+            message=message,
+            remedy=remedy,
+            severity="warning" if needs_action else "note",
+        )

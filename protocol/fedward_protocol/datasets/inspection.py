@@ -15,7 +15,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
 from fedward_protocol.datasets.split_sizes import DeclaredSplit
 from fedward_protocol.datasets.statistics import DatasetSize, LabelStatistics, Statistics
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import SENTENCES
 from fedward_protocol.reasons import Reason
 
 LONGEST_REPORT = 4096
@@ -185,7 +185,7 @@ class Report:
             warnings = TypeAdapter(dict[str, Count]).validate_json(second)
         except ValueError:
             warnings = {}
-        known = {code: count for code, count in warnings.items() if code in tuple(Code)}
+        known = {code: count for code, count in warnings.items() if code in SENTENCES}
         try:
             opt_outs = OptOutCheck.model_validate_json(fifth)
         except ValueError:
@@ -196,7 +196,7 @@ class Report:
             patients, codes = TypeAdapter(tuple[Count, tuple[str, ...]]).validate_json(fourth)
         except ValueError:
             return cls(inspection, known, unpack_statistics(third), opt_outs=opt_outs)
-        small_groups = tuple(code for code in codes if code in (*Code, *Problem))
+        small_groups = tuple(code for code in codes if code in (*SENTENCES, *Problem))
         declares_patients = {"true": True, "false": False}.get(sixth)
         try:
             declared_split = DeclaredSplit.model_validate_json(seventh)

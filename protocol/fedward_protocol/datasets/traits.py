@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Container
 from enum import StrEnum
 
+from fedward_protocol.findings import Code
+
 DECLARE_PATIENTS = (
     'name each case\'s patient in labels.csv or dataset.json, or add "oneCasePerPatient": true to dataset.json if no '
     "patient has two cases"
@@ -18,8 +20,8 @@ DECLARE_PATIENTS = (
 class Trait(StrEnum):
     """A property of a whole dataset. Only the segmentation of 2D images states the unit of its distances."""
 
-    PATIENTS_UNDECLARED = "PatientsUndeclared"
-    SLICES_UNDRAWN = "SlicesUndrawn"
+    PATIENTS_UNDECLARED = Code.PATIENTS_UNDECLARED.value
+    SLICES_UNDRAWN = Code.SLICES_UNDRAWN.value
     DISTANCES_IN_PIXELS = "DistancesInPixels"
     DISTANCES_IN_MILLIMETRES = "DistancesInMillimetres"
     MAY_WITHHOLD_SCORES = "MayWithholdScores"

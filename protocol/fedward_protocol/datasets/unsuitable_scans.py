@@ -43,5 +43,3 @@ CAUSES: Mapping[str, tuple[str, str]] = {
 
 Only these counts may leave a site. Add no cause that describes a label, such as the number of a mask's lesions.
 """
-ASSUMPTIONS = (Code.GEOMETRY_ASSUMED, Code.VIEW_ASSUMED)
-"""The causes that show no fault of a scan, but only what could not be checked."""

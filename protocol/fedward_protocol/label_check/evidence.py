@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from statistics import fmean, stdev
 
+from fedward_protocol.findings import Code
 from fedward_protocol.plan import MOST_REGIONS, Plan
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.wire import federation_pb2 as pb
@@ -22,11 +23,11 @@ _MAX_NAME_LENGTH = 130
 class Cause(StrEnum):
     """A fault that explains why labels and model disagree."""
 
-    MIRRORED = "MasksMirrored"
-    TRANSPOSED = "MasksTransposed"
-    SHIFTED = "MasksShifted"
-    SWAPPED = "LabelsSwapped"
-    SKIPPED = "SlicesSkipped"
+    MIRRORED = Code.MASKS_MIRRORED.value
+    TRANSPOSED = Code.MASKS_TRANSPOSED.value
+    SHIFTED = Code.MASKS_SHIFTED.value
+    SWAPPED = Code.LABELS_SWAPPED.value
+    SKIPPED = Code.SLICES_SKIPPED.value
 
 
 @dataclass(frozen=True, slots=True)

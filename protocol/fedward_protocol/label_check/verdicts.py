@@ -10,17 +10,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean, median
 
+from fedward_protocol.findings import Code
 from fedward_protocol.initial_names import has_unnamed_classes, has_unnamed_regions
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, Cause, Estimate, Evidence
 from fedward_protocol.label_check.schedule import checks_labels, is_private
 from fedward_protocol.plan import Plan
 
-WIDER = "MasksWider"
-NARROWER = "MasksNarrower"
-UNEXPLAINED = "DisagreementUnexplained"
-MODEL_POOR = "ModelPoorAtSite"
+WIDER = Code.MASKS_WIDER.value
+NARROWER = Code.MASKS_NARROWER.value
+UNEXPLAINED = Code.DISAGREEMENT_UNEXPLAINED.value
+MODEL_POOR = Code.MODEL_POOR_AT_SITE.value
 MODEL_TOO_WEAK = "ModelTooWeak"
-NOT_REPORTED = "LabelsNotReported"
+NOT_REPORTED = Code.LABELS_NOT_REPORTED.value
 NO_FAULT = "NoCommonFault"
 
 SUSPECT = (*(each.value for each in Cause), WIDER, NARROWER, UNEXPLAINED)

@@ -207,7 +207,7 @@ def _segmented(root, data):
 def _survey(root, **options):
     """Return the warnings that `plan`, `run` and `compare` show before a built-in task starts."""
     findings = survey_sites(Request(None, {"north": root}, **options).job(), print).findings
-    return _by_case((each.warning.code, each.cases) for each in findings)
+    return _by_case((each.code, each.cases) for each in findings)
 
 
 def _copies_in_own_list(root):

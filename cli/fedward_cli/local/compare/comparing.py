@@ -30,9 +30,10 @@ from fedward_cli.local.compare.trainings import Design, Training, run_folder_of,
 from fedward_cli.local.compare.variants import FEDERATED, Variant, reference_of
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
-from fedward_cli.records import DataWarning, read_warnings
+from fedward_cli.records import read_data_check
 from fedward_cli.report.paired.scores import PairedScores
 from fedward_cli.terminal.view import RecordingView, View
+from fedward_protocol.findings import Finding
 
 DEFAULT_OUT = Path("runs/comparison")
 TEST_FRACTION = 0.2
@@ -138,13 +139,13 @@ def compare(
         return Compared(outcome, paired, page, warnings, changes, closing)
 
 
-def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[DataWarning, ...] | None:
+def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[Finding, ...] | None:
     """Show and return the warnings about the data of the user's sites; None if the job reads its data itself."""
     plan = job.plan()
     if not plan.model.is_built_in:
         return None
     review_findings(out, job, plan, job.site_data or survey_sites(job, say), say)
-    return read_warnings(out)
+    return read_data_check(out).warnings
 
 
 def _unfinished(trainings: Sequence[Training], outcome: Outcome) -> list[str]:

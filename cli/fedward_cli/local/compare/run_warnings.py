@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from fedward_cli.records import DataWarning
-from fedward_cli.records.findings import CASES_SET_ASIDE, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, TEST_EMPTY
+from fedward_cli.records.findings import TEST_EMPTY
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
 from fedward_cli.report.paired.cases import held_out_cases
@@ -14,13 +13,10 @@ from fedward_cli.report.paired.scores import Trained
 from fedward_cli.report.weaknesses import POOR_MODEL
 from fedward_cli.runs import Run
 from fedward_cli.terminal.cautions import is_needless_repeat, refer_to_earlier
-from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
-from fedward_protocol.findings import Finding
+from fedward_protocol.findings import Code, Finding, Mark
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.text import listed
-
-_BIASES = (CASES_SET_ASIDE, OVERLAP_UNKNOWN, Trait.PATIENTS_UNDECLARED, Trait.SLICES_UNDRAWN)
 
 
 @dataclass(slots=True)
@@ -44,7 +40,7 @@ def warnings_of_runs(
     runs: Sequence[Trained],
     sites: Collection[str] | None = None,
     baselines: Collection[str] = (),
-    checked: Sequence[DataWarning] | None = None,
+    checked: Sequence[Finding] | None = None,
     printed: Sequence[str] = (),
 ) -> Iterator[str]:
     """Yield each cause of the runs' warnings once, with the variants that have it.
@@ -65,7 +61,7 @@ def warnings_of_runs(
         if run.variant in baselines and (federated or checked is not None):
             settled.update(each.code for each in run.checked.warnings)
         if run.variant in baselines and federated:  # only a model of all sites can compare their labels
-            settled.update((*WARNINGS, LABELS_CONTRADICTED))
+            settled.update((*WARNINGS, Code.LABELS_CONTRADICTED))
             settled.update(CAUSES)  # other sites' scans are expected to be unlike those of a site alone
         for finding in findings_of(run):
             if run.fold is not None and TEST_EMPTY in finding.message and _is_tested_in_other_folds(run, runs):
@@ -93,7 +89,7 @@ def bias_notes(runs: Iterable[Run]) -> list[Finding]:
     notes: dict[str, Finding] = {}
     for run in runs:
         for finding in findings_of(run):
-            if finding.severity == "note" and finding.code in _BIASES:
+            if finding.severity == "note" and finding.code in Mark.BIAS.codes:
                 # A baseline's site can be a pool, whose name the user does not know.
                 notes.setdefault(finding.code, finding.model_copy(update={"sites": ()}))
     return list(notes.values())

@@ -18,10 +18,10 @@ from fedward_cli.jobs.overrides import Override, parse_override
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request
 from fedward_cli.records import parse, read_result, write_record
-from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.wording import plural
 from fedward_imaging.cpu import reading_threads
 from fedward_imaging.progress import phase
+from fedward_protocol.findings import Mark
 from fedward_protocol.plan import Data
 
 
@@ -78,7 +78,7 @@ def with_simulated_sites(request: Request, count: int, out: Path, say: Callable[
         if divided.declared_test_cases:
             say(f"the held-out test set has the dataset's own {plural(divided.declared_test_cases, 'test case')}")
         for notice in (*divided.left_out, *divided.notices):
-            if notice.code not in TABULATED:  # the classes are checked before the first training
+            if notice.code not in Mark.TABULATED.codes:  # the classes are checked before the first training
                 say(f"warning: {source}: {notice.message}. {notice.finding.remedy}")
     else:
         _check_same_sites(record, wanted, out)

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from fedward_cli.records import Problem, Result, scores_of
-from fedward_cli.records.findings import MODEL_NOT_FITTED, NOT_EVALUATED
 from fedward_cli.records.rounds import RoundRecord
 from fedward_cli.report.wording import plural, sentence
-from fedward_protocol.findings import Finding
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.reasons import UPDATE_REFUSED, Reason
 from fedward_protocol.scores.overall import is_gain, is_kept
 from fedward_protocol.text import listed
@@ -91,7 +90,7 @@ def absent_sites(result: Result) -> set[str]:
 
 
 def _is_missing_test(problem: Problem, result: Result) -> bool:
-    return problem.reason == NOT_EVALUATED and problem.site in result.unfitted_sites
+    return problem.reason == Code.NOT_EVALUATED and problem.site in result.unfitted_sites
 
 
 def _unfitted(result: Result) -> Iterator[Finding]:
@@ -110,7 +109,7 @@ def _unfitted(result: Result) -> Iterator[Finding]:
     if untested := next((each for each in result.problems if _is_missing_test(each, result)), None):
         remedies.append(f"Its test is missing: {untested.remedy}.")
     yield Finding(
-        code=MODEL_NOT_FITTED, sites=tuple(last_rounds), message=" ".join(sentences), remedy=" ".join(remedies)
+        code=Code.MODEL_NOT_FITTED, sites=tuple(last_rounds), message=" ".join(sentences), remedy=" ".join(remedies)
     )
 
 

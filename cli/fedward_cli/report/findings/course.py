@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_cli.records import Problem, Result
-from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED, OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT
 from fedward_cli.report.data import explain
 from fedward_cli.report.findings.absence import absence_findings, is_due_to_absence
 from fedward_cli.report.wording import sentence
 from fedward_cli.runs import Run
-from fedward_protocol.findings import Finding
+from fedward_protocol.findings import Code, Finding, Mark
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_protocol.unexchanged_tensors import UnexchangedTensors
 
-_REMEDIES = {DATA_CHANGED: "Earlier rounds used the old data. To train only on the current data, start a new run."}
+_REMEDIES: dict[str, str] = {
+    Code.DATA_CHANGED: "Earlier rounds used the old data. To train only on the current data, start a new run."
+}
 
 
 def course_findings(run: Run) -> Iterator[Finding]:
@@ -54,10 +55,10 @@ def _unexchanged_findings(run: Run) -> Iterator[Finding]:
 
 def _of_problem(problem: Problem, result: Result) -> Finding:
     # Even with right labels, a classifier is confidently wrong about some cases.
-    is_usual = problem.reason == LABELS_CONTRADICTED and result.decision_rule is not None
+    is_usual = problem.reason == Code.LABELS_CONTRADICTED and result.decision_rule is not None
     return Finding(
         code=problem.reason,
-        severity="note" if is_usual or problem.reason in (OVERLAP_UNKNOWN, SEEN_CASES_LEFT_OUT) else "warning",
+        severity="note" if is_usual or problem.reason in Mark.NOTE.codes else "warning",
         sites=(problem.site,) if problem.site else (),
         message=sentence(problem.statement or problem.detail or explain(problem.reason, "")),
         remedy=sentence(problem.remedy) or _REMEDIES.get(problem.reason, ""),

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from fedward_cli.records import DataWarning, Result
-from fedward_cli.records.findings import CASES_SET_ASIDE
+from fedward_cli.records import Result
 from fedward_cli.records.preparation import common_statement, severity_of, sites_of
 from fedward_cli.report.wording import healthy_share, plural, sentence
 from fedward_protocol.datasets.traits import Trait
-from fedward_protocol.datasets.unsuitable_scans import ASSUMPTIONS, CAUSES
-from fedward_protocol.findings import Code, Finding
+from fedward_protocol.datasets.unsuitable_scans import CAUSES
+from fedward_protocol.findings import Code, Finding, Mark
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
@@ -24,14 +23,14 @@ _SYMPTOMS: Mapping[str, Sequence[str]] = {
 """The codes of the data check's warnings that report the same fault as the label check, by that fault."""
 
 
-def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+def data_findings(result: Result, warnings: Sequence[Finding]) -> Iterator[Finding]:
     """Yield the findings about the sites' data: warnings, excluded cases, unlabelled slices and undeclared patients."""
     yield from of_warnings([each for each in warnings if not _is_symptom(each, result)])
     yield from _unsuitable_scans(result, warnings)
     yield from _unexplained_skips(result, warnings)
     if aside := [f"{site.set_aside_cases} at {site.name}" for site in result.sites if site.set_aside_cases]:
         yield Finding(
-            code=CASES_SET_ASIDE,
+            code=Code.CASES_SET_ASIDE,
             severity="note",
             message=f"Hospitals excluded cases by hand: {', '.join(aside)}. "
             "If these were difficult cases, the scores are too high.",
@@ -70,15 +69,16 @@ def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[F
         )
 
 
-def of_warnings(warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+def of_warnings(warnings: Sequence[Finding]) -> Iterator[Finding]:
     """Convert data warnings to findings, and merge those of one kind that ask for the same action."""
-    groups: dict[tuple[str, str, bool], list[DataWarning]] = {}
+    groups: dict[tuple[str, str, str], list[Finding]] = {}
     for warning in warnings:
         groups.setdefault(warning.cause, []).append(warning)
     for (code, remedy, _), group in groups.items():
-        counts = {"skipped": sum(each.skipped for each in group), "affected": sum(each.affected for each in group)}
-        if len({each.sites for each in group}) < len(group):
-            counts["affected"] = 0  # a case can be in several of its site's warnings, so the sum would be too high
+        counts = {"skipped": sum(each.count for each in group if each.are_skipped)}
+        # A case can be in several of its site's warnings, and their sum would then be too high.
+        if len({each.sites for each in group}) == len(group):
+            counts["affected"] = sum(each.count for each in group if not each.are_skipped)
         effects = [f"{plural(count, 'case')} {effect}" for effect, count in counts.items() if count]
         yield Finding(
             code=code,
@@ -89,12 +89,12 @@ def of_warnings(warnings: Sequence[DataWarning]) -> Iterator[Finding]:
         )
 
 
-def _is_symptom(warning: DataWarning, result: Result) -> bool:
+def _is_symptom(warning: Finding, result: Result) -> bool:
     verdicts = (site.label_check for site in result.sites if (site.name,) == warning.sites)
     return any(verdict and warning.code in _SYMPTOMS.get(verdict.reason, ()) for verdict in verdicts)
 
 
-def _unsuitable_scans(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+def _unsuitable_scans(result: Result, warnings: Sequence[Finding]) -> Iterator[Finding]:
     """Yield a finding for each cause for which an external site's scans may not suit the model."""
     for site in result.sites:
         reported = {each.code for each in warnings if site.name in each.sites}
@@ -105,7 +105,7 @@ def _unsuitable_scans(result: Result, warnings: Sequence[DataWarning]) -> Iterat
             if not patients or code in reported:
                 continue
             message = f"The scans of at least {plural(patients, 'patient')} {statement}."
-            if code in ASSUMPTIONS:
+            if code in Mark.ASSUMPTION.codes:
                 yield Finding(code=code, severity="note", sites=(site.name,), message=message, remedy=remedy)
                 continue
             yield Finding(
@@ -116,11 +116,11 @@ def _unsuitable_scans(result: Result, warnings: Sequence[DataWarning]) -> Iterat
             )
 
 
-def _unexplained_skips(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+def _unexplained_skips(result: Result, warnings: Sequence[Finding]) -> Iterator[Finding]:
     skipped = [
         f"{site.skipped_cases} at {site.name}"
         for site in result.sites
-        if site.skipped_cases > sum(each.skipped for each in warnings if site.name in each.sites)
+        if site.skipped_cases > sum(each.count for each in warnings if each.are_skipped and site.name in each.sites)
     ]
     if skipped:
         yield Finding(

@@ -8,10 +8,9 @@ from pathlib import Path
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Result
-from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_cli.report.findings.absence import absent_sites
 from fedward_cli.runs import Run
-from fedward_protocol.findings import Finding
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS
 from fedward_protocol.label_check.findings import Findings, findings_path, read_findings
@@ -93,7 +92,7 @@ def label_pages(finding: Finding, run: Run) -> dict[str, Path]:
 
     The paths are relative to the run's folder. Only a local run has such pages.
     """
-    if finding.code not in (*WARNINGS, MODEL_TOO_WEAK, NOT_REPORTED, LABELS_CONTRADICTED):
+    if finding.code not in (*WARNINGS, MODEL_TOO_WEAK, NOT_REPORTED, Code.LABELS_CONTRADICTED):
         return {}
     folder = run.files
     pages = {site: folder.trainer(site) / LABELS_PAGE for site in finding.sites}

@@ -7,8 +7,6 @@ from pathlib import Path
 
 from fedward_cli.privacy.spent import protections
 from fedward_cli.records import RESULT, Result, write_record
-from fedward_cli.records.findings import CLASS_TABLE, MODEL_NOT_FITTED, RESULT_OUTDATED, WRONG_LABELS_LEARNT
-from fedward_cli.report.class_table import TABULATED
 from fedward_cli.report.data import filters
 from fedward_cli.report.findings.absence import passed_over_findings
 from fedward_cli.report.findings.checkpoint_choice import choice_findings
@@ -21,25 +19,10 @@ from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.weaknesses import POOR_MODEL, model_findings
 from fedward_cli.runs import Run
 from fedward_cli.tasks import unused_fields
-from fedward_protocol.findings import SEVERITIES, Code, Finding
-from fedward_protocol.label_check.evidence import Cause
-from fedward_protocol.unexchanged_tensors import INITIAL_VALUES_LOST
+from fedward_protocol.findings import SEVERITIES, Finding, Mark
 
-_FIRST = (
-    Code.OPT_OUT_UNKNOWN,
-    Code.OPT_OUT_UNCLEAR,
-    RESULT_OUTDATED,
-    INITIAL_VALUES_LOST,
-    MODEL_NOT_FITTED,
-    *Cause,
-    WRONG_LABELS_LEARNT,
-    Code.GEOMETRY_MISSING,
-    Code.INTENSITIES_UNLIKE_TRAINING,
-)
-"""The codes of the findings that are listed first within their severity, in this order.
-
-They mean that a patient's opt-out may have been ignored, or that all other findings rest on faulty or missing data.
-"""
+CLASS_TABLE = "classes"
+"""The `shown_in` of the findings that the report's table of classes replaces."""
 
 
 def findings_of(run: Run) -> tuple[Finding, ...]:
@@ -82,7 +65,8 @@ def write_result(out: Path, result: Result) -> Result:
 
 
 def _gravity(finding: Finding) -> tuple[int, int]:
-    return SEVERITIES.index(finding.severity), _FIRST.index(finding.code) if finding.code in _FIRST else len(_FIRST)
+    first = Mark.FIRST.codes
+    return SEVERITIES.index(finding.severity), first.index(finding.code) if finding.code in first else len(first)
 
 
 def _merged(findings: Iterable[Finding]) -> list[Finding]:
@@ -104,7 +88,7 @@ def _joined(group: Sequence[Finding]) -> Finding:
 
 
 def _beside_class_table(finding: Finding) -> Finding:
-    is_fact = finding.severity == "note" and finding.code in TABULATED
+    is_fact = finding.severity == "note" and finding.code in Mark.TABULATED.codes
     return finding.model_copy(update={"shown_in": CLASS_TABLE}) if is_fact else finding
 
 

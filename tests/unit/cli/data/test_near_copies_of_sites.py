@@ -15,7 +15,7 @@ from fedward_cli.local.compare.trainings import Design, run_folder_of
 from fedward_cli.local.compare.variants import DEFAULT_VARIANTS, FEDERATED, Variant
 from fedward_cli.local.overlap_warnings import record_near_copies
 from fedward_cli.local.run import run_local
-from fedward_cli.records import read_warnings
+from fedward_cli.records import read_data_check
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
@@ -114,7 +114,7 @@ def test_a_run_counts_scored_near_copies_across_sites(
     fix_cohort(run, "north", dict.fromkeys(["a0", "a1", "a2"], of_originals) | {"b0": "test", "a3": "training"})
     fix_cohort(run, "south", {"b1": "test", "b2": "validation", "c0": "test"})
     record_near_copies(run, job, job.plan(), job.site_data)
-    (warning,) = read_warnings(run.out)
+    (warning,) = read_data_check(run.out).warnings
     assert (warning.code, warning.sites, warning.needs_action) == ("NearCopies", ("north", "south"), needs_action)
     assert expected in warning.message
 
@@ -123,8 +123,8 @@ def test_the_check_warns_of_copies_between_sites_and_shows_disagreeing_classes_f
     (two_sites["north"] / "val.txt").write_text("a5")
     (two_sites["south"] / "val.txt").write_text("c5")
     report = check_folders(list(two_sites.values()), Data(dataset="scans"))
-    findings = [each for each in report.causes() if each.warning.code == "NearCopies"]
-    assert [(len(each.cases), each.warning.needs_action) for each in findings] == [(4, True), (2, False)]
+    findings = [each for each in report.causes() if each.code == "NearCopies"]
+    assert [(len(each.cases), each.finding.needs_action) for each in findings] == [(4, True), (2, False)]
     write_page(tmp_path / "check.html", report, 1)
     section = (tmp_path / "check.html").read_text().split('id="near-copies"')[1].split("<h2")[0]
     assert section.count("<img") == 6
@@ -189,6 +189,6 @@ def test_near_and_exact_copies_stay_together_if_a_program_lists_their_files(
     program.write_text(LISTS_ITS_CASES.format(arguments=arguments))
     job = load_job(program, ["rounds.count=1", "data.validationFraction=0.4"], {"north": north})
     assert run_local(job, tmp_path / "run").state == "Completed"
-    (warning,) = read_warnings(tmp_path / "run")
+    (warning,) = read_data_check(tmp_path / "run").warnings
     assert warning.needs_action == needs_action
     assert expected in warning.message

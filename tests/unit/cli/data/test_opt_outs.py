@@ -10,6 +10,7 @@ from tests.unit.imaging.datasets import classified_sites
 from tests.unit.operator.site import inspections as operator
 
 from fedward_cli.data.split import split_dataset
+from fedward_cli.jobs.findings import with_details
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.local.plan import caveats
@@ -209,16 +210,16 @@ def test_plan_and_run_warn_of_the_same_lines_whether_or_not_they_read_the_scans(
     data = {"dataset": "data", "targets": [{"name": "diagnosis"}]}
     job = load_job(None, (), {"north": north}, spec={"model": {"auto": {}}, "data": data})
     findings = list(opt_out_findings(job))
-    assert [each.warning.code for each in findings] == ["OptOutUnknown", "OptOutUnclear"]
+    assert [each.code for each in findings] == ["OptOutUnknown", "OptOutUnclear"]
     assert survey_sites(job, print).findings[:2] == findings
-    assert next(caveats(job)) == f"warning: {findings[0]}"
+    assert next(caveats(job)) == f"warning: {with_details(findings[0])}"
 
 
 def test_for_a_script_the_lines_that_fit_no_file_are_reported(north, tmp_path):
     (north / "scans/opt-out-list.txt").write_text("img1x\nDoe\n")
     (tmp_path / "train.py").write_text("import fedward\nfedward.connect({})")
     (finding,) = opt_out_findings(Request(tmp_path / "train.py", [f"north={north}"]).job())
-    assert finding.warning.message == "*/opt-out*.txt, line 2: no file or folder has that name"
+    assert finding.message == "*/opt-out*.txt, line 2: no file or folder has that name"
 
 
 def inspected(root, layout, report):

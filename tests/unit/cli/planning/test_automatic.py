@@ -15,7 +15,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec, with_stored_choices
 from fedward_cli.jobs.begun import BegunRun
-from fedward_cli.jobs.findings import describe_causes
+from fedward_cli.jobs.findings import by_cause, with_details
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.plan import caveats, notes
@@ -193,11 +193,11 @@ def test_copied_channels_are_one_finding_although_the_sites_have_copied_differen
             sites.save(tmp_path / site / f"labelsTr/{case}.nii", ball(case))
         sites.describe(tmp_path / site, channel_names=channels, labels={"ball": 1})
     job = load_job(None, (), {site: tmp_path / site for site in names}, spec=sourceless_spec(tmp_path / "out"))
-    found = [each for each in survey_sites(job, print).findings if each.warning.code == "ChannelCopied"]
-    write_record(tmp_path / WARNINGS, Warnings(warnings=[each.warning for each in found]))
+    found = [each for each in survey_sites(job, print).findings if each.code == "ChannelCopied"]
+    write_record(tmp_path / WARNINGS, Warnings(warnings=[each.finding for each in found]))
 
     (finding,) = [each for each in findings_of(Run(tmp_path, runs.result())) if each.code == "ChannelCopied"]
-    (line,) = describe_causes(found)
+    (line,) = map(with_details, by_cause(found))
 
     assert finding.sites == ("north", "south")
     for text in (finding.message, line):

@@ -52,7 +52,7 @@ def outcome(root, reading=OWN_FILES):
         check_numbering(job)
     except InputError as error:
         return re.findall(r"\[(\w+)\]", " ".join(error.messages)), []
-    return [], [each.warning.code for each in raw_label_findings(job)]
+    return [], [each.code for each in raw_label_findings(job)]
 
 
 @pytest.mark.parametrize(

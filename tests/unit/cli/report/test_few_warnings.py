@@ -14,15 +14,16 @@ from fedward_cli.data.text import check_text
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.class_findings import across_sites
-from fedward_cli.jobs.findings import DataFinding, describe_causes, in_full
+from fedward_cli.jobs.findings import in_full, with_details
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
-from fedward_cli.records import WARNINGS, DataWarning, Mean, Problem, Score, Warnings, read_result, write_record
+from fedward_cli.records import WARNINGS, Mean, Problem, Score, Warnings, read_result, write_record
 from fedward_cli.records.findings import TEST_EMPTY
 from fedward_cli.report import write_report
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_imaging.survey import survey
+from fedward_protocol.findings import Finding, SiteFinding
 from fedward_protocol.plan import Data
 
 
@@ -40,7 +41,7 @@ def test_the_check_warns_of_classes_only_if_all_sites_together_have_a_problem(tm
 
     report = check_folders(folders, Data(dataset="x"), targets={"grade": ()})
 
-    assert [each.warning.code for each in report.causes()] == codes
+    assert [each.code for each in report.causes()] == codes
     assert check_text(report).count("\n  warning ") == len(codes)
     assert report.class_table().rows[0] == ["a", str(north.count("a")), str(south.count("a"))]
     assert "ClassTiny" in [each["code"] for each in json.loads(report.json())["datasets"][1]["warnings"]]
@@ -59,7 +60,7 @@ def test_a_class_that_cannot_be_learnt_gets_a_warning(tmp_path, south, named, ex
     surveys = {
         name: survey(site(tmp_path / name, grade=own), targets=wanted, min_cases=1) for name, own in grades.items()
     }
-    (found,) = describe_causes(across_sites([], surveys, wanted, external))
+    (found,) = map(with_details, across_sites([], surveys, wanted, external))
     assert found.splitlines()[0] == "ClassTiny: classes have fewer than 10 patients to learn from across all sites: c"
 
 
@@ -92,7 +93,7 @@ def test_a_private_run_stores_no_counts_of_classes(tmp_path):
 
 
 def empty_masks(*names):
-    return [DataWarning(code="LabelMapEmpty", sites=(name,), message="empty", remedy="Draw.") for name in names]
+    return [Finding(code="LabelMapEmpty", sites=(name,), message="empty", remedy="Draw.") for name in names]
 
 
 def classifier_job(folder, *overrides):
@@ -153,7 +154,7 @@ def test_a_comparison_has_each_cause_once_and_names_no_pool(tmp_path, checked_by
 
 
 def test_a_comparison_only_refers_to_a_data_warning_that_it_has_printed(tmp_path):
-    printed = list(in_full([DataFinding(each) for each in empty_masks("north", "south")]))
+    printed = list(in_full([SiteFinding(each) for each in empty_masks("north", "south")]))
 
     *others, reminder = warnings_of_runs([trained(tmp_path / "federated", "north", "south")], printed=printed)
 

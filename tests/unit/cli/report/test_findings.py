@@ -10,12 +10,11 @@ from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli import api
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.findings import DataFinding, in_full
+from fedward_cli.jobs.findings import in_full
 from fedward_cli.local.insight import wrong_labels_learnt
 from fedward_cli.local.outdated import outdated_sites, reading_data
 from fedward_cli.records import (
     WARNINGS,
-    DataWarning,
     LabelVerdict,
     Mean,
     Network,
@@ -31,6 +30,7 @@ from fedward_cli.report.comparison import RunComparison
 from fedward_cli.runs import Run
 from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.summary import problems
+from fedward_protocol.findings import Finding, SiteFinding
 from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.overall import direction_warning
 
@@ -47,9 +47,9 @@ def test_each_fact_is_shown_once_and_the_gravest_first(tmp_path):
         *runs.site_results(("north", "east"), 6, traits=("SlicesUndrawn",)),
         *runs.site_results(("south",), 2, label_check=MIRRORED),
     )
-    stray = {"code": "StrayPixels", "message": "stray; 2 cases affected", "statement": "stray", "affected": 2}
-    warnings = [DataWarning(sites=(site.name,), **stray) for site in sites]
-    warnings.append(DataWarning(code="MasksMisplaced", sites=("south",), message="misplaced"))
+    stray = {"code": "StrayPixels", "message": "stray", "count": 2}
+    warnings = [Finding(sites=(site.name,), **stray) for site in sites]
+    warnings.append(Finding(code="MasksMisplaced", sites=("south",), message="misplaced"))
     write_record(tmp_path / WARNINGS, Warnings(warnings=warnings))
     changed = Problem(reason="DataChanged", site="south", detail="8 cases have other labels")
 
@@ -66,7 +66,7 @@ def test_sites_that_need_the_same_remedy_share_a_warning_with_each_ones_details(
     for name, label in (("north", "liver"), ("south", "spleen")):
         verdict = LabelVerdict(reason="MasksWider", detail="", statement=f"Wider {label}.", remedy="Ask.")
         sites += runs.site_results((name,), 6, label_check=verdict)
-        warnings.append(DataWarning(code="LabelOnBlank", sites=(name,), message=f"blank {label}", remedy="Look."))
+        warnings.append(Finding(code="LabelOnBlank", sites=(name,), message=f"blank {label}", remedy="Look."))
     write_record(tmp_path / WARNINGS, Warnings(warnings=warnings))
 
     found = shown(tmp_path, runs.result(sites=sites))
@@ -245,7 +245,7 @@ def test_a_private_segmentation_has_counted_its_training_patients(tmp_path, priv
 @pytest.mark.parametrize(("suspected", "is_shown"), [(("north",), True), (("north", "south"), False)])
 def test_undeclared_patients_get_no_note_if_all_their_sites_have_a_warning(tmp_path, suspected, is_shown):
     sites = runs.site_results(("north", "south"), 6, traits=("PatientsUndeclared",))
-    warning = DataWarning(code="SamePatientSuspected", sites=suspected, message="cases may belong to one patient")
+    warning = Finding(code="SamePatientSuspected", sites=suspected, message="cases may belong to one patient")
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
     assert ("PatientsUndeclared" in shown(tmp_path, runs.result(sites=sites))) == is_shown
 
@@ -262,7 +262,7 @@ def test_only_a_completed_run_is_warned_of_a_poor_model(tmp_path, state, is_judg
     [("ClassTiny", False, False), ("NearCopies", False, False), ("NearCopies", True, True), ("New", False, True)],
 )
 def test_only_known_harmless_notes_are_left_to_the_report(tmp_path, code, needs_action, is_printed):
-    warning = DataWarning(code=code, sites=("north",), message="some cases", needs_action=needs_action)
+    warning = Finding(code=code, sites=("north",), message="some cases", severity="warning" if needs_action else "note")
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
     assert code in shown(tmp_path, runs.result())
     assert (code in " ".join(problems(Run(tmp_path, runs.result())))) == is_printed
@@ -273,9 +273,9 @@ def test_only_known_harmless_notes_are_left_to_the_report(tmp_path, code, needs_
     [("StrayPixels", "north", False), ("StrayPixels", "south", True), ("SamePatientSuspected", "north", True)],
 )
 def test_an_earlier_warning_is_repeated_only_if_it_undermines_the_scores(tmp_path, code, earlier_site, is_repeated):
-    warning = DataWarning(code=code, sites=("north",), message="some odd cases")
+    warning = Finding(code=code, sites=("north",), message="some odd cases")
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
-    printed = list(in_full([DataFinding(warning.model_copy(update={"sites": (earlier_site,)}))]))
+    printed = list(in_full([SiteFinding(warning.model_copy(update={"sites": (earlier_site,)}))]))
 
     (line,) = problems(Run(tmp_path, runs.result()), printed)
 

@@ -1,7 +1,6 @@
 """What a site's statistics contain about its classes, and what they never contain."""
 
 import json
-from dataclasses import asdict
 
 import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures, site, table
@@ -95,7 +94,7 @@ def test_a_folder_with_masks_keeps_its_statistics_whatever_its_table_holds(tmp_p
 def test_sites_are_compared_by_their_classes(tmp_path, north, south, codes):
     folders = {"north": site(tmp_path / "north", grade=north), "south": site(tmp_path / "south", Grade=south)}
     statistics = {name: survey(folder, targets={"grade": ()}).statistics for name, folder in folders.items()}
-    assert [asdict(each)["code"] for each in compare_sites(statistics)] == codes
+    assert [each.code for each in compare_sites(statistics)] == codes
 
 
 def test_a_site_that_withholds_all_its_classes_is_not_said_to_have_none(tmp_path):

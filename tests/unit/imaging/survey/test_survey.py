@@ -13,7 +13,7 @@ from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.hounsfield import scale_of
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.comparison import compare_sites
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import SENTENCES
 
 REAL = Path(os.environ.get("FEDWARD_TEST_DATA", ""))
 needs_real_data = pytest.mark.skipif("FEDWARD_TEST_DATA" not in os.environ, reason="set FEDWARD_TEST_DATA")
@@ -209,4 +209,4 @@ def test_real_scans_are_told_apart_by_their_values(kind, shift, fits):
 
 def test_every_warning_is_in_the_manual():
     page = (Path(__file__).parents[4] / "docs/reference/troubleshooting.md").read_text(encoding="utf-8")
-    assert [code for code in Code if f"`{code}`" not in page] == []
+    assert [code for code in SENTENCES if f"`{code}`" not in page] == []
