@@ -11,7 +11,8 @@ from __future__ import annotations
 import json
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from statistics import fmean
 
@@ -43,7 +44,7 @@ def rows(source: str = "", out: str = "out/healthy-sites", seed: str = "0") -> I
     folders = {site: Path(out, site) for site in HOSPITALS}
     for site, folder in folders.items():
         if not (folder / "dataset.json").exists():
-            _write_slices(Path(source), site, folder)
+            write_slices(Path(source), HOSPITALS[site], folder, partial(_is_wanted, site))
     plan = _automatic_plan(folders, int(seed))
     yield Row("rounds", plan.rounds.count)
     yield Row("steps of a site in a round", plan.training.local_steps or 0)
@@ -61,21 +62,27 @@ def rows(source: str = "", out: str = "out/healthy-sites", seed: str = "0") -> I
             yield from _scores(name, simulation.load_model(network, Path(scratch)), validation, plan)
 
 
-def _write_slices(source: Path, site: str, folder: Path) -> None:
-    """Write a site's slices as an nnU-Net dataset of 2D images, whose colours are the three sequences."""
+def _is_wanted(site: str, has_tumour: bool, keeps_tumour: bool) -> bool:
+    # A tumour that vanishes at this size belongs to no site.
+    return not has_tumour if site == HEALTHY else keeps_tumour
+
+
+def write_slices(source: Path, hospitals: Sequence[str], folder: Path, is_wanted: Callable[[bool, bool], bool]) -> None:
+    """Write the slices of some hospitals as an nnU-Net dataset of 2D images, whose colours are the three sequences.
+
+    `is_wanted` receives whether a slice has a tumour, before and after it is shrunk.
+    """
     for kind in ("imagesTr", "labelsTr"):
         (folder / kind).mkdir(parents=True, exist_ok=True)
     patients = {}
-    for path in sorted(path for name in HOSPITALS[site] for path in (source / name / "labelsTr").iterdir()):
+    for path in sorted(path for name in hospitals for path in (source / name / "labelsTr").iterdir()):
         patient = path.name.partition(".")[0]
         masks = np.asarray(nibabel.load(path).dataobj, np.uint8)
         sequences = sorted(path.parents[1].glob(f"imagesTr/{patient}_*"))
         scan = np.stack([np.asarray(nibabel.load(file).dataobj, np.uint8) for file in sequences], axis=-1)
         for index in range(0, masks.shape[2], 4):
             mask = Image.fromarray(masks[:, :, index]).resize((_SIDE, _SIDE), Image.Resampling.NEAREST)
-            # A tumour that vanishes at this size belongs to no site.
-            is_wanted = not masks[:, :, index].any() if site == HEALTHY else np.any(mask)
-            if not is_wanted:
+            if not is_wanted(masks[:, :, index].any(), np.any(mask)):
                 continue
             name = f"{patient}-{index:02}"
             image = Image.fromarray(scan[:, :, index]).resize((_SIDE, _SIDE), Image.Resampling.LANCZOS)

@@ -15,7 +15,7 @@ from fedward.splits import identifiers
 from fedward_protocol.plan.evaluation import AUC, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.histograms import Histogram, histograms_of
-from fedward_protocol.scores.estimates.predictions import Predictions, by_class
+from fedward_protocol.scores.estimates.predictions import Predictions, by_class, number_patients
 from fedward_protocol.scores.estimates.roc import pooled_auc
 
 
@@ -26,7 +26,8 @@ class CaseScores:
     The trainer agent sets `decisions` and `thresholds` for the built-in task, by class: whether it is predicted for
     each case, and from which probability, or None if it must beat the other classes. In a built-in task's test,
     `subgroups` has each case's value in the columns of `evaluation.subgroups`. The built-in segmentation sets `drawn`,
-    by region: whether each case's label has it, or None if its site does not draw that region.
+    by region: whether each case's label has it, or None if its site does not draw that region. It also sets
+    `sizes`, by region: how much of each scan is marked, as `fedward_protocol.scores.marked_sizes` measures it.
     At an external site, `notes` has each case's signs that its scan does not suit the model, as code and sentence.
 
     If the built-in classifier's classes belong to patients, each case here is a patient. `scans` then has the scores
@@ -45,6 +46,7 @@ class CaseScores:
     drawn: dict[str, list[bool | None]] | None = None
     notes: list[list[tuple[str, str]]] | None = None
     scans: CaseScores | None = None
+    sizes: dict[str, list[float]] | None = None
 
     @property
     def of_scans(self) -> CaseScores:
@@ -102,8 +104,7 @@ class CaseScores:
 
     def histograms(self) -> dict[str, Histogram]:
         """Return, by class, the histogram of a classifier's predicted probabilities."""
-        numbers: dict[str, int] = {}
-        patients = np.array([numbers.setdefault(patient, len(numbers)) for patient in self.patients], np.int64)
+        patients = number_patients(self.patients)
         found = histograms_of(
             {name: replace(each, patients=patients[each.patients]) for name, each in self.predictions().items()}
         )

@@ -13,6 +13,7 @@ from typing import Any
 from fedward_autoconfig.initial_weights import keeps_all_channels, name_channels
 from fedward_autoconfig.inputs.channels import are_shared, has_some_channels
 from fedward_autoconfig.segmentation.sides import mirrored_axes, prediction_axes
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, as_json, inherit_field, names_brats, outputs
 from fedward_autoconfig.tasks import rules_of
@@ -32,6 +33,7 @@ _COMPARED_IN_PARTS = (
     "data.regions",
     "data.targets",
     "data.positiveShares",
+    "data.smallestSizes",
     "training.mirror",
     "training.normalization",
 )
@@ -61,6 +63,7 @@ def inherit(
     given: Mapping[str, Any],
     earlier: EarlierModel | None,
     sites: Iterable[Statistics] = (),
+    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> Inheritance:
     """Fill the fields that a job of a built-in task leaves out with those of `model.initial`.
 
@@ -70,11 +73,12 @@ def inherit(
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept.
         earlier: the model of `model.initial`; None if nothing is known about it.
         sites: the statistics of the job's dataset, as far as they are known.
+        capabilities: what the job's sites can do.
 
     Raises:
         ConfigurationError: the job would misread the outputs of a classifier.
     """
-    draft = Draft(given, "quick")
+    draft = Draft(given, "quick", capabilities=capabilities)
     task = earlier.plan.model.built_in_task if earlier else None
     if earlier is None or task is None or not _may_have(draft, task):
         return Inheritance(draft.spec)

@@ -22,6 +22,7 @@ from fedward_autoconfig.segmentation.rules import (
     segmentation_cautions,
     segmentation_conflicts,
 )
+from fedward_autoconfig.segmentation.smallest_sizes import other_smallest_sizes
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.spec.settings import Settings
@@ -63,6 +64,7 @@ _ROWS: Mapping[TaskName, TaskRules] = {
         conflicts=segmentation_conflicts,
         cautions=segmentation_cautions,
         inherit=inherit_regions,
+        contradictions=other_smallest_sizes,
         choose_labels=choose_regions,
         initial_cautions=lost_regions,
         initial_conflicts=initial_region_conflicts,

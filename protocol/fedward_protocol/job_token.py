@@ -63,7 +63,7 @@ class EvaluationLimits(Frozen):
         "A job is rejected if its evaluation.maxMetrics is above both this limit and 64",
     )
     max_classes: int | None = Field(
-        None, ge=0, description="A classifier with more classes releases no histograms; 0 withholds all"
+        None, ge=0, description="A model with more classes or regions releases no histograms; 0 withholds all"
     )
     intervals: bool = Field(True, description="Release the sums over patients that confidence intervals need")
     train_alone: bool = Field(True, description="Admit jobs with evaluation.trainAlone")

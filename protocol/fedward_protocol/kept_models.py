@@ -10,6 +10,7 @@ from pydantic import AwareDatetime, ConfigDict, Field, RootModel, ValidationErro
 from fedward_protocol.files import write_file
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Frozen, JobIdentity, Name
+from fedward_protocol.plan.base import SmallestSize
 
 RECEIPT = "receipt.json"
 PLAN = "plan.json"
@@ -55,6 +56,7 @@ class Receipt(_Stored):
         files: The files that the site has stored completely, by name.
         problem: The code of the reason why the model's file is not in `files`; empty if there is no problem.
         thresholds: A classifier's decision thresholds, by the key of a class.
+        smallest_sizes: A segmentation's smallest sizes, by region.
         sites: The sites that made the model; None if they were not recorded.
     """
 
@@ -69,6 +71,7 @@ class Receipt(_Stored):
     files: dict[str, KeptFile]
     problem: Annotated[str, Field(pattern=r"^[A-Za-z]*$")] = ""
     thresholds: dict[str, Probability] = Field({}, exclude_if=lambda value: not value)
+    smallest_sizes: dict[str, SmallestSize] = Field({}, exclude_if=lambda value: not value)
     sites: ModelSites | None = Field(None, exclude_if=lambda value: value is None)
 
     def with_file(self, name: str, file: KeptFile) -> Receipt:

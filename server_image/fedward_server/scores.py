@@ -9,6 +9,7 @@ from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.estimates.roc import pooled_auc
 from fedward_protocol.scores.estimates.thresholds import choose_thresholds
+from fedward_protocol.scores.marked_sizes import choose_smallest_sizes
 from fedward_protocol.scores.overall import WITHHELD, mean_over_cases
 from fedward_protocol.scores.presence import is_healthy
 from fedward_protocol.scores.summaries import Summaries
@@ -60,6 +61,11 @@ def thresholds(reports: Sequence[Evaluated]) -> dict[str, float]:
     if noisy := pooled(each.noisy for each in summaries):
         return noisy.thresholds()
     return choose_thresholds(each.histograms for each in summaries)
+
+
+def smallest_sizes(reports: Sequence[Evaluated]) -> dict[str, float]:
+    """Return a segmentation's smallest size of each region, chosen on the validation cases of all sites together."""
+    return choose_smallest_sizes(each.marked_sizes for each in _summaries(reports))
 
 
 def _summaries(reports: Sequence[Evaluated]) -> list[Summaries]:

@@ -284,8 +284,8 @@ class JobState:
 
     @property
     def thresholds(self) -> dict[str, float]:
-        """Each class's decision threshold for the best model: the plan's, or else the one chosen in validation."""
-        return {**self.best_thresholds, **given_thresholds(self.plan.data)}
+        """Each class's decision threshold or region's smallest size: the plan's, or else that chosen in validation."""
+        return {**self.best_thresholds, **given_thresholds(self.plan.data), **(self.plan.data.smallest_sizes or {})}
 
     def shown_verdict(self, site: str) -> LabelJudgement | None:
         """Return the verdict on a site's labels. Once the final model is chosen, it allows for the site's absence."""

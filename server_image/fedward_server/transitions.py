@@ -16,7 +16,7 @@ from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.compaction import tries_compaction
-from fedward_server.scores import Evaluated, combine, has_score, thresholds
+from fedward_server.scores import Evaluated, combine, has_score, smallest_sizes, thresholds
 from fedward_server.screening import Conduct
 from fedward_server.selection import Attendance, Candidate, Selection
 from fedward_server.state import JobState, Masking, Part, Phase, Site, Step, TimedRound, TimedValidation
@@ -434,7 +434,8 @@ def _score(
     best = selection.best
     if best is None or best is previous_best:
         return state
-    best_thresholds = thresholds(list(best.reports.values())) if state.plan.data.has_classes else {}
+    validations = list(best.reports.values())
+    best_thresholds = thresholds(validations) if state.plan.data.has_classes else smallest_sizes(validations)
     return replace(state, best_thresholds=best_thresholds, held_out=_held_out(state.plan, _summaries_of(best.reports)))
 
 

@@ -58,6 +58,8 @@ def test_the_stored_results_stay_and_the_last_scan_is_added(release, name, tmp_p
     for row, expected in zip(rows, read_csv(table), strict=True):
         if release in ("0.10.0", "0.11.0") and "lesions" in row and row["case"] != "c":
             expected["lesions"] = ""  # they were not counted yet
+        if release != "0.8.0" and "marked_size" in row and row["case"] != "c":
+            expected["marked_size"] = ""  # it was not measured yet
         for column, cell in row.items():
             found = cell.replace("check its outline", "review its mask")  # stored notes keep their wording
             assert found == expected[column] or float(found) == approximately(expected[column]), column

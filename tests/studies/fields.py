@@ -16,7 +16,7 @@ UNVARIED = {
         "rounds.minSites rounds.deadline rounds.grace activeDeadlineSeconds backoffLimit"
     ),
     "The automatic configuration chooses them, so they vary with the task, the data and the protection.": (
-        "data.classLevel data.positiveShares training.initialChannels training.initialTargets "
+        "data.classLevel data.positiveShares data.smallestSizes training.initialChannels training.initialTargets "
         "model.task model.trainable data.labelValues data.fitSplit data.decisionWeights training.localEpochs "
         "training.loss training.spacing training.resize training.pictureSize training.weightCap training.activation "
         "training.normalization training.robustScaling training.mirror training.mirrorPrediction "

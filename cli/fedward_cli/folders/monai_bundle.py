@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -94,7 +94,10 @@ if __name__ == "__main__":
 
 
 def bundle_files(
-    plan: Plan, label_values: Sequence[LabelValue] | None = None, weights: Path | None = None
+    plan: Plan,
+    label_values: Sequence[LabelValue] | None = None,
+    weights: Path | None = None,
+    smallest_sizes: Mapping[str, float] | None = None,
 ) -> dict[str, str]:
     """Return the bundle's files by path; the weights go to models/model.safetensors.
 
@@ -104,6 +107,7 @@ def bundle_files(
         label_values: The dataset's label values, which are used if the plan has no `data.labelValues`.
         weights: The model's file, whose votes decide which regions keep only their largest component. Without it, the
             bundle reads them each time it runs, which fails in MONAI Deploy.
+        smallest_sizes: By region, the marked size from which `fedward predict` calls a scan positive.
     """
     if plan.model.bundle is not None:
         files = plan.model.bundle.files
@@ -120,7 +124,7 @@ def bundle_files(
         **notice(plan),
         "LICENSE": licence(plan),
         "README.md": segmentation_readme(plan),
-        DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
+        DESCRIPTION: _json(describe(plan, values, smallest_sizes).model_dump(mode="json", by_alias=True)),
         "configs/metadata.json": _json(metadata(plan, network, values)),
         "configs/inference.json": _json(_inference(plan, network, values, weights)),
         "load.py": _loader("inference.json"),

@@ -86,7 +86,7 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
 
 
 def read_folder(folder: Path) -> tuple[Plan, Path, dict[str, float]]:
-    """Verify a site's copy of a model, and return its plan, the path of its weights and a classifier's thresholds.
+    """Verify a site's copy of a model, and return its plan, the path of its weights and its thresholds.
 
     Raises:
         InputError: The receipt, the plan or the weights are missing or were changed.
@@ -101,7 +101,7 @@ def read_folder(folder: Path) -> tuple[Plan, Path, dict[str, float]]:
     for name in (PLAN, weights):
         if name not in receipt.files or not _matches(folder / name, receipt.files[name]):
             raise InputError(f"{folder / name}: is missing, or not the file that the site received; {_AGAIN}")
-    return read_plan(folder), folder / weights, receipt.thresholds
+    return read_plan(folder), folder / weights, receipt.thresholds | receipt.smallest_sizes
 
 
 def receipt_of(weights: Path) -> Receipt | None:

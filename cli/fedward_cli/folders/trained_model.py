@@ -25,6 +25,7 @@ from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Ancestor, Plan
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.scores.marked_sizes import sized_regions
 from fedward_protocol.tensors import TensorFile
 
 _WEIGHTS = "models/model.safetensors"
@@ -38,7 +39,7 @@ class TrainedModel:
         run: The folder of its run; None for a bundle alone.
         has_label_names: Whether the plan has the labels of each region, and not only its name.
         has_local_layers: Whether the weights include a site's values of `model.local`.
-        thresholds: A classifier's decision thresholds, by class key.
+        thresholds: A classifier's decision thresholds by class key, or a segmentation's smallest sizes by region.
         grid_channel: The channel onto whose grid the training scans were resampled; empty if none is known.
         image_size_range: What stands in for `training.imageSizeRange` if the plan is from before that field.
     """
@@ -222,7 +223,11 @@ def _find(path: Path) -> TrainedModel:
     if task and task.needs_bundle and run.model.is_file():
         return _open_bundle(run.bundle)  # it has the thresholds, and the backbone of a linear head
     sizes = recover_size_range(plan, run.out)
-    return TrainedModel(plan, run.model, run, grid_channel=read_grid_channel(run.bundle), image_size_range=sizes)
+    # The plan was fixed before validation chose the smallest sizes.
+    has_description = bool(sized_regions(plan)) and (run.bundle / DESCRIPTION).is_file()
+    thresholds = _open_bundle(run.bundle).thresholds if has_description else {}
+    channel = read_grid_channel(run.bundle)
+    return TrainedModel(plan, run.model, run, thresholds=thresholds, grid_channel=channel, image_size_range=sizes)
 
 
 def _has_plan(run: Folder) -> bool:
@@ -273,7 +278,7 @@ def _open_bundle(bundle: Path) -> TrainedModel:
     return TrainedModel(
         plan,
         bundle / _WEIGHTS,
-        thresholds=description.thresholds,
+        thresholds=description.thresholds | (plan.data.smallest_sizes or {}),
         grid_channel=read_grid_channel(bundle),
         image_size_range=recover_size_range(plan, bundle.parent) if is_in_report else None,
     )

@@ -40,7 +40,7 @@ def evaluations_of(
     found: Evaluations = {split: {} for split in SPLITS}
     summaries = history.summaries(model.round)
     if has_samples:
-        summaries = {site: replace(each, moments={}, presence={}) for site, each in summaries.items()}
+        summaries = {site: replace(each, moments={}, presence={}, marked_sizes={}) for site, each in summaries.items()}
     summaries |= {site: Summaries.read(each.summaries) for site, each in history.validation_of_best().items()}
     asked = {record.site for record in history.records if record.evaluated_round == model.round}
     are_counted = any(site.validation_cases for site in sites)

@@ -45,6 +45,7 @@ from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.rounds import pooled_aucs
+from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.scores import with_clinical_scores_last
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
@@ -116,6 +117,8 @@ def result_of(
     scores = tuple(score for scored in scored_splits for score in scored.scores())
     if regions:
         scores = with_clinical_scores_last(scores)
+    of_scans = [ScanScores(split, by_name, status.thresholds) for split, by_name in evaluations.items()]
+    scores += tuple(score for scored in of_scans for score in scored.scores())
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
     validated = evaluations.get("validation", {})
     metrics = {name: value for name, value in metrics.items() if has_overall_figure(name, validated, regions)}
@@ -202,6 +205,7 @@ def result_of(
         has_derived_scores=True,
         heterogeneity=tuple(each for scored in scored_splits for each in scored.heterogeneity()),
         roc=tuple(curve for scored in scored_splits for curve in scored.curves()),
+        size_roc=tuple(curve for scored in of_scans for curve in scored.curves()),
         calibration=tuple(curve for scored in scored_splits for curve in scored.calibration()),
         mistakes=tuple(cell for scored in scored_splits for cell in scored.mistakes()),
         subgroups=subgroups,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
@@ -33,6 +33,7 @@ from fedward_imaging.segmentation.probabilities import Probabilities
 from fedward_imaging.segmentation.specification import is_softmax
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.scores.marked_sizes import show_rule
 from fedward_protocol.spreadsheets import csv_text
 
 if TYPE_CHECKING:
@@ -117,7 +118,7 @@ def predict_all(
         raise InputError("--rtstruct: needs DICOM scans, but the inputs contain none; give the DICOM folder")
     may_overlap = len(labels.values) > 1 and not is_softmax(model.plan)
     overlapping = [label.region for label in labels.values] if may_overlap else []
-    output = LabelMaps(out, cases, rtstruct=rtstruct, overlapping=overlapping)
+    output = LabelMaps(out, cases, rtstruct=rtstruct, overlapping=overlapping, smallest_sizes=model.thresholds)
     further = ["probabilities"] if probabilities else []  # so that stored digests without them stay valid
     settings = settings_of(model, rules, labels.values, rtstruct, *further)
     writer = Writer(
@@ -144,13 +145,15 @@ def predict_all(
     predictor = _load(model, labels, log, owns_process=owns_process)
     algorithm = identify(model.weights)
 
-    page = OutlinesPage(channels, labels.data.region_names)
+    page = OutlinesPage(channels, labels.data.region_names, model.thresholds)
     predict_one = partial(_predict, predictor, algorithm, output, page, probabilities=probabilities)
     scans = writer.predict(predict_one, page, log, predictor.device.type, predictor.assumptions)
 
     are_synthetic = all(map(is_synthetic, inputs))
     values = show_values(labels.values)
     facts = {"files": found.files, "channels": ", ".join(channels), "label values": f"{values} (from {labels.source})"}
+    answers = dict(_answers(scans, model))
+    facts |= {f"answer for {region}": answer for region, answer in answers.items()}
     warnings += [*predictor.assumptions, *found.omissions]
     page.write(output.page, facts, warnings, predictor.gaps, is_synthetic=are_synthetic)
     writer.finish(csv_text([COLUMNS, *volume_rows(scans)]))
@@ -159,7 +162,7 @@ def predict_all(
         log.note(assumption)
     of_what = " of synthetic scans" if are_synthetic else ""
     log.say(f"wrote {log.written} of {len(cases)} masks{of_what} to {out}, and their volumes to {output.table.name}")
-    _count_empty(scans, log)
+    _count_findings(scans, answers.values(), log)
     if overlapping and log.written:
         folder = output.masks.folder / "REGION"
         log.say(f"regions can overlap and cover each other in those masks, so each is also written whole to {folder}")
@@ -235,7 +238,21 @@ def _predict(
     return result
 
 
-def _count_empty(scans: Sequence[Prediction], log: Log) -> None:
+def _answers(scans: Sequence[Prediction], model: TrainedModel) -> Iterator[tuple[str, str]]:
+    """Yield each predicted region that has a smallest size, with a sentence on the scans that are positive."""
+    for region, smallest in model.thresholds.items():
+        answered = {scan.case: scan.regions[region].is_positive for scan in scans if region in scan.regions}
+        if not answered:
+            continue
+        positive = [case for case, is_positive in answered.items() if is_positive]
+        rule = show_rule(smallest, is_2d=len(model.plan.training.patch) == 2)
+        names = f": {show_names(positive, _MAX_NAMES)}" if positive else ""
+        yield region, f"{len(positive)} of {len(answered)} scans are positive for {region} ({rule}){names}"
+
+
+def _count_findings(scans: Sequence[Prediction], answers: Iterable[str], log: Log) -> None:
     written = [scan for scan in scans if scan.failure is None]
     if empty := sum(not any(region.voxels for region in scan.regions.values()) for scan in written):
         log.say(f"the model found nothing in {empty} of these scans")
+    for answer in answers:
+        log.say(answer)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -15,6 +15,7 @@ from fedward_cli.prediction import results
 from fedward_cli.prediction.region_masks import RegionMasks
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.io.overlays import COPY_ENDINGS, Overlay
+from fedward_protocol.scores.marked_sizes import is_positive
 
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Prediction
@@ -34,6 +35,8 @@ COLUMNS = (
     "confidence",
     "partial",
     "lesions",
+    "marked_size",
+    "positive",
 )
 _SEG = ".seg.dcm"
 _RTSTRUCT = ".rtstruct.dcm"
@@ -44,19 +47,26 @@ _PROBABILITY_ENDINGS = (".nii.gz", ".tif", *COPY_ENDINGS)
 class LabelMaps:
     """Names the files of a segmentation's results in the `--out` folder, and writes the label maps.
 
-    Each of the `overlapping` regions also gets a mask of its own.
+    Each of the `overlapping` regions also gets a mask of its own. `smallest_sizes` are the model's, by region.
 
     Raises:
         InputError: a result would replace a scan.
     """
 
     def __init__(
-        self, folder: Path, cases: Sequence[Case], *, rtstruct: bool = False, overlapping: Sequence[str] = ()
+        self,
+        folder: Path,
+        cases: Sequence[Case],
+        *,
+        rtstruct: bool = False,
+        overlapping: Sequence[str] = (),
+        smallest_sizes: Mapping[str, float] | None = None,
     ) -> None:
         if folder.exists() and not folder.is_dir():
             raise InputError(f"--out {folder}: is a file; name a folder")
         self.folder = folder
         self._has_rtstruct = rtstruct
+        self._smallest_sizes = smallest_sizes or {}
         self.table = folder / VOLUMES
         self.page = folder / "outlines.html"
         self.probabilities = folder / PROBABILITIES
@@ -115,8 +125,17 @@ class LabelMaps:
         for size in prediction.sizes:
             volume = None if size.millilitres is None else float(f"{size.millilitres:.7g}")
             confidence = None if size.confidence is None else round(size.confidence, 4)
+            smallest = self._smallest_sizes.get(size.label.region)
             regions[size.label.region] = results.PredictedRegion(
-                size.label.value, size.voxels, volume, size.label_voxels, confidence, size.partial, size.lesions
+                size.label.value,
+                size.voxels,
+                volume,
+                size.label_voxels,
+                confidence,
+                size.partial,
+                size.lesions,
+                size.marked_size,
+                is_positive=None if smallest is None else is_positive(size.marked_size, smallest),
             )
         scan = Path(first_file(case))
         return results.Prediction(case.name, scan, tuple(prediction.warnings), label_map=label_map, regions=regions)
@@ -136,10 +155,22 @@ def volume_rows(scans: Iterable[results.Prediction]) -> Iterator[Sequence[object
     for result in scans:
         scan, note = str(result.scan), note_of(result)
         if result.failure is not None:
-            yield result.case, "", "", "", "", "", scan, note, "", "", ""
+            yield result.case, "", "", "", "", "", scan, note, "", "", "", "", ""
         for name, each in result.regions.items():
             sizes = (each.voxels, each.volume_ml, each.label_voxels)
-            yield result.case, name, each.value, *sizes, scan, note, each.confidence, each.partial, each.lesions
+            answer = (each.marked_size, None if each.is_positive is None else int(each.is_positive))
+            yield (
+                result.case,
+                name,
+                each.value,
+                *sizes,
+                scan,
+                note,
+                each.confidence,
+                each.partial,
+                each.lesions,
+                *answer,
+            )
 
 
 def note_of(result: results.Prediction) -> str:

@@ -12,6 +12,7 @@ import numpy as np
 from fedward_cli.prediction.ranked_page import RankedPage
 from fedward_imaging import outlines
 from fedward_protocol.scores.brats import spelt_out
+from fedward_protocol.scores.marked_sizes import is_positive
 
 if TYPE_CHECKING:
     from fedward_imaging.datasets.voxels.scans import Images
@@ -29,6 +30,7 @@ class _Card:
     address: str
     caption: str
     legend: Mapping[str, outlines.Colour]
+    answer: str
 
 
 class OutlinesPage(RankedPage):
@@ -40,11 +42,15 @@ class OutlinesPage(RankedPage):
     Args:
         channels: the names of the model's channels, in its order.
         regions: the names of the model's regions, in its order. They get the colours that they have in the report.
+        smallest_sizes: by region, the marked size from which a scan is positive.
     """
 
-    def __init__(self, channels: Sequence[str], regions: Sequence[str]) -> None:
+    def __init__(
+        self, channels: Sequence[str], regions: Sequence[str], smallest_sizes: Mapping[str, float] | None = None
+    ) -> None:
         super().__init__("outlines.html")
         self._channels = channels
+        self._smallest_sizes = smallest_sizes or {}
         self._colours = {region: outlines.colour(number) for number, region in enumerate(regions)}
 
     def add(self, name: str, prediction: Prediction) -> None:
@@ -85,7 +91,21 @@ class OutlinesPage(RankedPage):
             address=outlines.data_url(picture),
             caption=view + outlines.show_slice(shape, axis, level),
             legend={title: line.colour for title, line in lines.items()},
+            answer=self._answer(prediction),
         )
+
+    def _answer(self, prediction: Prediction) -> str:
+        """Return for which of its marked regions a scan is positive, as far as they have a smallest size."""
+        sentences = []
+        for size in prediction.sizes:
+            region = size.label.region
+            if not size.voxels or region not in self._smallest_sizes:
+                continue
+            if is_positive(size.marked_size, self._smallest_sizes[region]):
+                sentences.append(f"Positive for {region}.")
+            else:
+                sentences.append(f"Negative for {region}, because the mark is below the smallest size.")
+        return " ".join(sentences)
 
 
 def _show_size(size: RegionSize) -> str:

@@ -19,6 +19,9 @@ class PredictedRegion:
         partial: "edge" or "blank" if the region reaches the scan's edge or blank slices, so that it may be larger;
             otherwise empty. It is "unknown" if a resumed journal lacks it.
         lesions: the number of lesions, in which nearby fragments count as one; None if a resumed journal lacks it.
+        marked_size: the volume in millilitres, or for a 2D image the area in pixels at the model's resolution; None if
+            a resumed journal lacks it.
+        is_positive: whether `marked_size` reaches the model's smallest size; None if the model has none for the region.
     """
 
     value: int
@@ -28,6 +31,8 @@ class PredictedRegion:
     confidence: float | None
     partial: str = "unknown"
     lesions: int | None = None
+    marked_size: float | None = None
+    is_positive: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)

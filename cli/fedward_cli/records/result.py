@@ -21,6 +21,7 @@ from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.records import Record
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of, split_name
+from fedward_protocol.scores.marked_sizes import ANY_SIZE, OF_SCANS, show_rule
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.tasks import TASKS, BuiltInTask
 
@@ -198,6 +199,10 @@ class TaskRecord(Record):
         """A classifier's targets with their classes and decision thresholds; None for any other task."""
         return None
 
+    def size_rule(self, region: str) -> str:
+        """Return when a scan is positive for one of the `scored_regions`, and where that rule comes from."""
+        raise NotImplementedError
+
     @property
     def quoted_metric(self) -> str | None:
         """The metric that reports lead with; None to lead with the metric that selected the model."""
@@ -213,6 +218,10 @@ class Segmentation(TaskRecord):
     dimensions: Literal[2, 3] = 3
     surface_tolerance: Amount = 1.0
     """The tolerance of surface Dice, in millimetres."""
+    smallest_sizes: dict[str, Amount] = Field({}, exclude_if=lambda value: not value)
+    """By region, the marked size from which a scan is positive: in millilitres, or in 2D in the model's pixels."""
+    given_sizes: tuple[str, ...] = Field((), exclude_if=lambda value: not value)
+    """The regions whose smallest size the plan states, so that this job's validation cases did not choose it."""
 
     def summary(self) -> str:
         return f"A {self.dimensions}D segmentation model for: {', '.join(self.regions)}."
@@ -224,6 +233,16 @@ class Segmentation(TaskRecord):
     @property
     def has_2d_regions(self) -> bool:
         return self.dimensions == 2
+
+    def size_rule(self, region: str) -> str:
+        if region in self.given_sizes:
+            source = "That was fixed before this job"
+        elif region in self.smallest_sizes:
+            source = "That maximises Youden's index on the validation set"
+        else:
+            source = "The model has no smallest size, which needs the scores of ill and of healthy validation patients"
+        rule = show_rule(self.smallest_sizes.get(region, ANY_SIZE), is_2d=self.has_2d_regions)
+        return f"A scan is positive for {region} with {rule}. {source}."
 
 
 class ClassifiedTarget(Record):
@@ -362,6 +381,8 @@ class Result(Record):
     """Whether `scores` already use the final model's decision rule, and include derived scores such as PPV."""
     heterogeneity: tuple[Heterogeneity, ...] = ()
     roc: tuple[RocCurve, ...] = ()
+    size_roc: tuple[RocCurve, ...] = Field((), exclude_if=lambda value: not value)
+    """The ROC curves of a segmentation's marked sizes. Their thresholds are sizes."""
     calibration: tuple[CalibrationCurve, ...] = ()
     mistakes: tuple[MistakenCases, ...] = Field((), exclude_if=lambda value: not value)
     """The cells that the sites released of a matrix of more than two classes; see `class_matrices`."""
@@ -440,6 +461,10 @@ class Result(Record):
     def sites_with(self, trait: Trait) -> tuple[str, ...]:
         """Return the names of the sites whose datasets have the property `trait`, such as unannotated slices."""
         return tuple(site.name for site in self.sites if trait in site.traits)
+
+    def is_of_scans(self, score: Score) -> bool:
+        """Return whether a score is of a segmentation's answers for whole scans. A program's may have any name."""
+        return bool(self.regions) and score.metric in OF_SCANS
 
     def label_name(self, label: str) -> str:
         """Return the name under which a report shows the region or class `label`."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from fedward_cli.records import Result, RoundRecord, Score
 from fedward_cli.records.rounds import loss_curves, overall_loss_curve, pooled_aucs
+from fedward_cli.records.scores import RocCurve
 from fedward_cli.report import data
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
@@ -170,12 +171,14 @@ def forest_of_sites(split: SplitScores) -> Forest | None:
 
 
 def roc_lines(result: Result, split: SplitScores) -> list[Line]:
-    """Return each class's ROC curve in a 100 × 100 square, with its AUC.
-
-    If there are many classes, only the best and the worst curve have a colour.
-    """
+    """Return each class's ROC curve in a 100 × 100 square, with its AUC."""
     curves = [curve for curve in result.roc if curve.split == split.split]
     areas = {curve.label: score.value for curve in curves if (score := split.get("", AUC, curve.label))}
+    return curve_lines(curves, areas)
+
+
+def curve_lines(curves: Sequence[RocCurve], areas: Mapping[str, float]) -> list[Line]:
+    """Return ROC curves in a 100 × 100 square. If there are many, only the best and the worst AUC have a colour."""
     ranked = sorted(areas, key=areas.__getitem__)
     coloured = list(areas) if len(areas) <= _MAX_COLOURED_SITES else [ranked[-1], ranked[0]]
     lines = []

@@ -10,11 +10,13 @@ from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure
+from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_cli.report import wording
 from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition
 from fedward_cli.report.scoreboard import OF_PATIENTS, scoreboard
+from fedward_cli.report.screening import table_of
 from fedward_cli.report.site_classes import SiteClasses, scored_classes
 from fedward_cli.report.table import Table
 from fedward_protocol.scores.estimates.histograms import Histogram
@@ -51,9 +53,10 @@ class JoinedFolds:
         return self._table("metric", is_apart=False)
 
     def tables(self) -> list[Table]:
-        """Return `table`, and another one if some metrics count patients while the others count cases."""
+        """Return `table`, then those of any metrics that count patients, and of a segmentation's answers for scans."""
         of_patients = self._table(OF_PATIENTS, is_apart=True)
-        return [table for table in (self.table(), of_patients) if table.rows]
+        of_scans = table_of([score for score in self.scores if self._result.is_of_scans(score) and not score.site])
+        return [table for table in (self.table(), of_patients, of_scans) if table.rows]
 
     def _table(self, heading: str, *, is_apart: bool) -> Table:
         rows: list[tuple[str, Score | None]] = []
@@ -118,7 +121,8 @@ class JoinedFolds:
         if rule:  # the sites have counted each fold's decisions at that model's own thresholds
             targets = tuple(each.model_copy(update={"threshold": None}) for each in rule.targets)
             rule = rule.model_copy(update={"targets": targets})
-        for score in CombinedEvaluation("test", parts, self._result.regions, rule).scores():
+        combined = CombinedEvaluation("test", parts, self._result.regions, rule)
+        for score in (*combined.scores(), *ScanScores("test", parts, None).scores()):
             if not score.site:
                 yield score.model_copy(update={"site": site})
 

@@ -384,6 +384,7 @@ def scoreboard(result: Result) -> list[SplitScores]:
     undeclared = result.sites_with(Trait.PATIENTS_UNDECLARED)
     of_cases = {"", *undeclared} if undeclared else set()
     scores = [ScoreOfCases(**dict(score)) if score.site in of_cases else score for score in scores_of(result)]
+    scores = [score for score in scores if not result.is_of_scans(score)]  # `screening` shows those
     if result.case_noun == "patient":
         scores = [ScoreOfPatients(**dict(score)) for score in scores]
     measured = {score.split for score in scores if (score.site or score.has_noise) and score.statistic != "gain"}

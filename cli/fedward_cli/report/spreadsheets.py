@@ -19,7 +19,7 @@ from fedward_protocol.spreadsheets import csv_text
 
 
 def write_tables(run: Run) -> None:
-    """Write `scores.csv`, `sites.csv`, `rounds.csv`, and for a classifier `roc.csv` and `calibration.csv`."""
+    """Write `scores.csv`, `sites.csv`, `rounds.csv`, and where they apply `roc.csv` and `calibration.csv`."""
     result = with_local_training_sizes(run)
     folder = run.folder / TABLES
     folder.mkdir(exist_ok=True)
@@ -35,8 +35,8 @@ def write_tables(run: Run) -> None:
         _rounds(run.rounds, curve_cases(result)),
     )
     _write_subgroups(folder / "subgroups.csv", result)
-    if result.roc:
-        points = ((each.split, each.label, *point, each.error_bound) for each in result.roc for point in each.points)
+    if curves := result.roc or result.size_roc:
+        points = ((each.split, each.label, *point, each.error_bound) for each in curves for point in each.points)
         header = ("split", "label", "threshold", "sensitivity", "specificity", "error_bound")
         write_csv(folder / "roc.csv", header, points)
     else:

@@ -69,7 +69,7 @@ def _false_positives(board: list[SplitScores], result: Result, filters: Filters)
         return
     remedy = (
         "Check whether the ground truth has overlooked these findings. If not, count a scan as positive only from a "
-        "smallest volume, which you choose from the volumes.csv of fedward predict on patients outside the test."
+        "smallest size, as the column positive of fedward predict does if the model has one."
     )
     if result.rounds_planned:
         remedy += " More healthy scans in the training, or more rounds, can also help."

@@ -173,7 +173,7 @@ class Summary:
             # A gateway that recorded no total δ added up those of the jobs.
             added = sum(sum(self._deltas.get(each, {}).values()) for each in datasets)
             period.spent_delta_of_patients = facts.get("reported_spent_delta") or added or None
-        if any(facts.get(name) for name in ("metrics", "histograms", "noisy", "label_check")):
+        if any(facts.get(name) for name in ("metrics", "histograms", "marked_sizes", "noisy", "label_check")):
             protection.add_scores(facts)
             period.scores += 1
             period.scores_without_noise += "noisy" not in facts

@@ -175,6 +175,11 @@ def _parts_of_scores(account: Account) -> dict[str, str]:
         parts["moments"] = "sums for confidence intervals"
     if allowance.presence_sums(plan):
         parts["presence"] = "the same sums for patients with and without a structure"
+    if allowance.sized_regions(plan):
+        parts["marked_sizes"] = (
+            "histograms of the marked sizes, with counts of correct answers and unmarked scans, which can be as low "
+            "as one"
+        )
     # Segmentation sends none, but the gateway would let them pass.
     if allowance.most_classes:
         parts["histograms"] = "for a classifier, histograms and counts of correct predictions"

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from fedward_cli.folders.run import Folder
 
 Thresholds = Mapping[str, float]
-"""A classifier's decision thresholds, by class key."""
+"""A classifier's decision thresholds by class key, or a segmentation's smallest sizes by region."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from fedward_cli.tasks.row import TaskCommands, Thresholds
 from fedward_protocol import probe
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.brats import is_brats, spelt_out
+from fedward_protocol.scores.marked_sizes import sized_regions
 
 if TYPE_CHECKING:
     from fedward_cli.folders.run import Folder
@@ -35,7 +36,7 @@ def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:
     write_label_values(out, plan.data, folders)
 
 
-def _describe(plan: Plan, _: Thresholds) -> Segmentation:
+def _describe(plan: Plan, smallest_sizes: Thresholds) -> Segmentation:
     from fedward_imaging.datasets.regions import region_names
 
     return Segmentation(
@@ -43,13 +44,15 @@ def _describe(plan: Plan, _: Thresholds) -> Segmentation:
         is_brats=is_brats(region_names(plan.data)),
         dimensions=2 if len(plan.training.patch) == 2 else 3,
         surface_tolerance=plan.evaluation.surface_tolerance or 1.0,
+        smallest_sizes={name: smallest_sizes[name] for name in sized_regions(plan) if name in smallest_sizes},
+        given_sizes=tuple(plan.data.smallest_sizes or ()),
     )
 
 
-def _write_bundle(folder: Folder, plan: Plan, _: Thresholds) -> None:
+def _write_bundle(folder: Folder, plan: Plan, smallest_sizes: Thresholds) -> None:
     from fedward_cli.folders.bundles import write_monai_bundle
 
-    write_monai_bundle(folder, plan)
+    write_monai_bundle(folder, plan, smallest_sizes)
 
 
 def _unused_fields(plan: Plan) -> set[str]:

@@ -9,7 +9,7 @@ from fedward_cli.errors import printable
 from fedward_cli.records import REPORT, Result, Score
 from fedward_cli.records.confusion import PREDICTIVE_VALUES, SENSITIVITY
 from fedward_cli.records.derived import BALANCED_ACCURACY, WITHIN_SITES
-from fedward_cli.report import wording
+from fedward_cli.report import screening, wording
 from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.overview import STEPS_ALONE
 from fedward_cli.report.paired.tables import baseline_tables, summary_lines
@@ -117,6 +117,7 @@ def _scores(run: Run) -> Iterator[str | Table]:
     for split in shown:
         yield from _sites(split, result)
         yield from _by_presence(split)
+    yield from screening.summary(result, shown)
     if baselines := run.baselines:
         yield from summary_lines(baseline_tables(baselines.shown, result))
         yield from (f"warning: {each}" for each in baselines.warnings)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from typing import Any
 
@@ -37,6 +38,17 @@ class Origin:
     spacing: tuple[float, ...]
     box: Box
     to_prepared: NDArray[np.float64]
+
+    def marked_size(self, voxels: int, plan: Plan) -> float:
+        """Return the size of so many of the scan's voxels: in millilitres, or for a 2D model in the network's pixels.
+
+        It has the seven digits of `volumes.csv`, so that a reader of that table comes to the same decision.
+        """
+        if len(plan.training.patch) == 2:
+            unit = abs(float(np.linalg.det(self.to_prepared[:2, :2])))
+        else:
+            unit = math.prod(self.spacing) / 1000
+        return float(f"{voxels * unit:.7g}")
 
 
 @dataclass(frozen=True, slots=True)

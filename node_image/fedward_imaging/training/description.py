@@ -12,6 +12,7 @@ from pydantic import Field
 
 from fedward_protocol.kept_models import Probability
 from fedward_protocol.plan import Data, Frozen, JobIdentity, LabelValue, Model, Network, Plan, Rounds, Training
+from fedward_protocol.scores.marked_sizes import sized_regions
 
 DESCRIPTION = "configs/fedward.json"
 
@@ -47,7 +48,7 @@ def describe(
     """Extract from a plan the settings that are needed to predict with its model.
 
     `label_values` gives each region's value in a predicted label map, if known. `thresholds` are a classifier's
-    decision thresholds.
+    decision thresholds, or a segmentation's smallest sizes.
     """
     model = Model(
         task=plan.model.task,
@@ -57,4 +58,7 @@ def describe(
     )
     values = tuple(label_values) if label_values else None
     data = plan.data.model_copy(update={"patient_pattern": None, "label_values": values})
+    if thresholds and sized_regions(plan):
+        data = data.model_copy(update={"smallest_sizes": dict(thresholds)})
+        thresholds = None
     return Description(model=model, data=data, training=plan.training, thresholds=dict(thresholds or {}))

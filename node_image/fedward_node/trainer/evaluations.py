@@ -29,6 +29,7 @@ from fedward_protocol.scores.clinical import FALSE_LESIONS, LESION_DEFINITION
 from fedward_protocol.scores.estimates.means import Moments, difference_of_means, summarise
 from fedward_protocol.scores.estimates.mistakes import with_mistakes
 from fedward_protocol.scores.estimates.roc import auc_difference
+from fedward_protocol.scores.marked_sizes import summarise_sizes
 from fedward_protocol.scores.presence import summarise_by_presence
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -61,8 +62,9 @@ class Evaluations:
     ) -> pb.Evaluation:
         """Store the per-case scores of a model, and return the summary of them to send to the gateway.
 
-        `thresholds` are the probabilities from which a classifier's classes count as predicted. The per-case scores
-        of a sample are not stored, because the final model is validated again on all patients.
+        `thresholds` are the probabilities from which a classifier's classes count as predicted, or a segmentation's
+        smallest sizes. The per-case scores of a sample are not stored, because the final model is validated again on
+        all patients.
         """
         evaluation = pb.Evaluation(
             round=model.round,
@@ -88,7 +90,10 @@ class Evaluations:
                 targets = self._plan.data.targets
                 histograms = with_mistakes(scores.histograms(), scores.predictions(), scores.patients, targets)
                 presence = summarise_by_presence(scores.values, scores.drawn or {}, scores.patients)
-                evaluation.summaries.CopyFrom(Summaries(moments, histograms, presence=presence).message())
+                smallest = self._smallest_sizes(thresholds or {})
+                sizes = summarise_sizes(scores.sizes or {}, scores.drawn or {}, scores.patients, smallest)
+                summaries = Summaries(moments, histograms, presence=presence, marked_sizes=sizes)
+                evaluation.summaries.CopyFrom(summaries.message())
                 evaluation.summaries.MergeFrom(pb.Summaries(group_sizes=group_sizes(scores)))
                 if scores.drawn and FALSE_LESIONS in scores.values:
                     evaluation.summaries.lesion_definition = LESION_DEFINITION
@@ -151,8 +156,12 @@ class Evaluations:
             of_scans = {split: each.of_scans for split, each in splits.items()}
             findings = revised(findings, of_scans, self._plan)
             write_file(self._findings, findings.model_dump_json(by_alias=True))
-        write_file(self._table, case_table(splits, self._plan.evaluation, _dated(findings) if findings else ()))
+        checked = _dated(findings) if findings else ()
+        write_file(self._table, case_table(splits, self._plan.evaluation, checked, self._smallest_sizes(thresholds)))
         return self._table
+
+    def _smallest_sizes(self, chosen: Mapping[str, float]) -> dict[str, float]:
+        return {**chosen, **(self._plan.data.smallest_sizes or {})}
 
     def _path(self, model_digest: bytes, split: str) -> Path:
         return self._scores / f"{model_digest.hex()}.{split}.json.gz"

@@ -141,7 +141,7 @@ def configured(
     sizes = sizes or {}
     min_cases = {site: size.min_cases for site, size in sizes.items()}
     job, split_choices = choose_split(job, min_cases, earlier)
-    job, inherited = _inherit_settings(job, earlier, training_statistics)
+    job, inherited = _inherit_settings(job, earlier, training_statistics, capabilities)
     _check_capabilities(job.spec, capabilities)
     auto = job.spec.model.auto
     if auto is None:
@@ -230,12 +230,12 @@ def has_firm_deadline(given: Mapping[str, Any]) -> bool:
 
 
 def _inherit_settings(
-    job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics]
+    job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics], capabilities: Capabilities
 ) -> tuple[FederatedJob, Inheritance]:
     # Only automatic jobs wait for statistics, and the plan of any other must not depend on whether they have come.
     sites = statistics.values() if job.spec.model.auto else ()
     try:
-        inherited = inherit(given_fields(job.spec), earlier, sites)
+        inherited = inherit(given_fields(job.spec), earlier, sites, capabilities)
     except UnfitModelError as error:
         raise UnresolvableError(FieldError(("spec", "model", "initial"), str(error))) from error
     except ConfigurationError as error:

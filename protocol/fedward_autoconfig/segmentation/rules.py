@@ -18,6 +18,7 @@ from fedward_autoconfig.segmentation.resolution import ceiling_warning, state_ce
 from fedward_autoconfig.segmentation.schedule import choose_schedule
 from fedward_autoconfig.segmentation.size_range import choose_size_range
 from fedward_autoconfig.segmentation.slices import choose_fitted_windows, choose_slices
+from fedward_autoconfig.segmentation.smallest_sizes import inherit_smallest_sizes, smallest_size_conflicts
 from fedward_autoconfig.segmentation.sparse_vector import small_clip_warning, untuned_warning
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import EarlierModel, inherit_field, names_brats
@@ -80,6 +81,7 @@ def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
         yield "model.local", f"keeps the output layer, but those of deep supervision would leave the site; {remedy}"
     yield from probe.conflicts(job.model, job.training)
     yield from _dropped_metric(job)
+    yield from smallest_size_conflicts(job)
 
 
 def _dropped_metric(job: Settings) -> Iterator[tuple[str, str]]:
@@ -147,4 +149,5 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
     stays_private = draft.is_private and earlier.training.differential_privacy is not None
     if has_same_outputs and (can_vote or stays_private or draft.only_evaluates):
         inherit_field(draft, "training.largestComponent", earlier.training.largest_component)
+    inherit_smallest_sizes(draft, model)
     return has_same_outputs

@@ -48,6 +48,7 @@ class Capability(Enum):
     LAST_MODEL = Requirement(
         Release(0, 13), "a classifier whose last model is final", "keepsLastModel", is_in_jobs=False
     )
+    SMALLEST_SIZES = Requirement(Release(0, 13), "a smallest size of positive scans", "data.smallestSizes")
 
 
 @dataclass(frozen=True, slots=True)

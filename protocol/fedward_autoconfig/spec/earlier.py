@@ -27,7 +27,8 @@ class EarlierModel:
 
     Attributes:
         plan: The plan of the job whose final model has these weights.
-        thresholds: A classifier's decision thresholds, by the key of a class; None if they were not recorded.
+        thresholds: A classifier's decision thresholds by the key of a class, or a segmentation's smallest sizes by
+            region; None if they were not recorded.
         has_local_layers: Whether the weights include a site's values of `model.local`.
         image_size_range: What stands in for `training.imageSizeRange` if the plan is from before that field.
         absent_sites: The sites that the plans of its jobs list, but whose updates are known not to be in the weights.

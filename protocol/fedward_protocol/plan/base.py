@@ -13,6 +13,7 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 
 MOST_REGIONS = 512
+MAX_SMALLEST_SIZE = 5_000_000
 
 
 Name = Annotated[str, StringConstraints(pattern=r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$")]
@@ -21,6 +22,8 @@ Name = Annotated[str, StringConstraints(pattern=r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0
 LONGEST_SIDE = 2048
 Voxels = Annotated[int, Field(ge=1, le=LONGEST_SIDE)]
 Millimetres = Annotated[float, Field(gt=0, le=100)]
+SmallestSize = Annotated[float, Field(ge=0, le=MAX_SMALLEST_SIZE)]
+"""The marked size from which a scan is positive, up to the end of `marked_sizes.GRID`."""
 
 RegionName = Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]{0,31}$")]
 Axis = Annotated[int, Field(ge=0, le=2)]

@@ -9,7 +9,7 @@ from pydantic import Field
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, MOST_TARGETS
 from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan.applicability import AppliesTo
-from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, is_unset
+from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, SmallestSize, is_unset
 from fedward_protocol.scores import brats
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION, TASKS_WITH_TARGETS
 
@@ -225,6 +225,19 @@ class Data(Frozen):
                 "threshold. model.auto sets it for a linear head, and with {} the validation patients choose",
             ),
             AppliesTo(CLASSIFICATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    smallest_sizes: (
+        Annotated[
+            dict[RegionName, SmallestSize],
+            Field(
+                max_length=256,
+                description="For a region, the marked size from which a scan is positive: millilitres, or for 2D "
+                "images pixels at the model's resolution. If left out, the validation patients choose; a job that "
+                "only evaluates has those of model.initial",
+            ),
+            AppliesTo(SEGMENTATION, bundles=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

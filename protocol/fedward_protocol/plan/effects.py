@@ -125,6 +125,7 @@ EFFECTS: Mapping[str, Effect] = {
     "data.unreadableCases": Effect(Disclosure.ANY, SplitEffect.CASES),
     "data.decisionWeights": _PREDICTION,
     "data.positiveShares": _PREDICTION,
+    "data.smallestSizes": _PREDICTION,
     "data.classLevel": Effect(Disclosure.ANY, prediction=True, outputs=True),
     "data.labelValues": _TRAINING,
     "training.localEpochs": _TRAINING,

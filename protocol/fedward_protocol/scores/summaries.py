@@ -18,6 +18,7 @@ from fedward_protocol.scores.estimates.noisy_sums import NoisySums
 from fedward_protocol.scores.estimates.predictions import MOST_CLASSES
 from fedward_protocol.scores.estimates.rounding import RoundedSum
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
+from fedward_protocol.scores.marked_sizes import MarkedSizes
 from fedward_protocol.scores.presence import BY_PRESENCE
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -41,6 +42,7 @@ class Summaries:
         lesion_definition: the definition of a lesion that the lesion-wise scores use; 0 for that of version 0.9.
         presence: a segmentation's sums for the cases that have a region, and for those that lack it.
         validation_revision: how often the site's validation cases had changed before this validation.
+        marked_sizes: by region, how much a segmentation has marked in the scans with and without it.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
@@ -54,6 +56,7 @@ class Summaries:
     lesion_definition: int = 0
     presence: Mapping[str, Moments] = field(default_factory=dict)
     validation_revision: int = 0
+    marked_sizes: Mapping[str, MarkedSizes] = field(default_factory=dict)
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -72,6 +75,7 @@ class Summaries:
             lesion_definition=message.lesion_definition,
             presence={name: _moments(each) for name, each in sorted(message.presence.items())},
             validation_revision=message.validation_revision,
+            marked_sizes={name: _marked_sizes(each) for name, each in sorted(message.marked_sizes.items())},
         )
 
     def message(self) -> pb.Summaries:
@@ -89,6 +93,7 @@ class Summaries:
             lesion_definition=self.lesion_definition,
             presence={name: pb.Moments(**asdict(each)) for name, each in self.presence.items()},
             validation_revision=self.validation_revision,
+            marked_sizes={name: pb.MarkedSizes(**asdict(each)) for name, each in self.marked_sizes.items()},
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:
@@ -97,8 +102,9 @@ class Summaries:
         Raises:
             RefusedError: BAD_METRICS.
         """
-        cells = sum(len(each.positive.cells) + len(each.negative.cells) for each in self.histograms.values())
-        classes = {*self.histograms, *self.noisy.classes}
+        histograms = [*self.histograms.values(), *(each.histogram for each in self.marked_sizes.values())]
+        cells = sum(len(each.positive.cells) + len(each.negative.cells) for each in histograms)
+        classes = {*self.histograms, *self.noisy.classes, *self.marked_sizes}
         if len(classes) > MOST_CLASSES or cells > MOST_CELLS:
             raise RefusedError(Reason.BAD_METRICS, f"histograms take {MOST_CLASSES} classes and {MOST_CELLS} cells")
         # Unlike a metric's name, that of a class may begin with a digit.
@@ -121,12 +127,17 @@ class Summaries:
                 moments.check()
             for histogram in self.histograms.values():
                 histogram.check()
+            self._check_marked_sizes()
         except ValueError as error:
             raise RefusedError(Reason.BAD_METRICS, str(error)) from error
 
     def _check_presence(self) -> None:
         if len(self.presence) > _MAX_PRESENCE or not all(map(is_metric_name, self.presence)):
             raise RefusedError(Reason.BAD_METRICS, "sums of too many regions, or of one with an invalid name")
+
+    def _check_marked_sizes(self) -> None:
+        for sizes in self.marked_sizes.values():
+            sizes.check()
 
     def _check_rounded(self) -> None:
         if len(self.rounded) > _MAX_ROUNDED or not all(map(is_metric_name, self.rounded)):
@@ -174,6 +185,11 @@ def _histogram(message: pb.Histogram) -> Histogram:
     mistakes = tuple(Mistake(each.called, each.cases, each.patients) for each in message.mistakes)
     positive, negative = _group(message.positive), _group(message.negative)
     return Histogram(positive, negative, auc, threshold, message.is_most_probable, mistakes)
+
+
+def _marked_sizes(message: pb.MarkedSizes) -> MarkedSizes:
+    histogram = _histogram(message.histogram)
+    return MarkedSizes(histogram, message.smallest, message.unmarked_positive, message.unmarked_negative)
 
 
 def _group(message: pb.Histogram.Group) -> Group:

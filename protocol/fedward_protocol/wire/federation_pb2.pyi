@@ -283,6 +283,27 @@ class Summaries(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class MarkedSizesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___MarkedSizes: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___MarkedSizes | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     MOMENTS_FIELD_NUMBER: _builtins.int
     HISTOGRAMS_FIELD_NUMBER: _builtins.int
     GAINS_FIELD_NUMBER: _builtins.int
@@ -297,6 +318,7 @@ class Summaries(_message.Message):
     LESION_DEFINITION_FIELD_NUMBER: _builtins.int
     PRESENCE_FIELD_NUMBER: _builtins.int
     VALIDATION_REVISION_FIELD_NUMBER: _builtins.int
+    MARKED_SIZES_FIELD_NUMBER: _builtins.int
     lesion_definition: _builtins.int
     """of the lesion-wise scores; see fedward_protocol.scores.clinical"""
     validation_revision: _builtins.int
@@ -351,6 +373,10 @@ class Summaries(_message.Message):
     def presence(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
         """A segmentation's cases with and without a region (fedward_protocol.scores.presence); never sent with minCases."""
 
+    @_builtins.property
+    def marked_sizes(self) -> _containers.MessageMap[_builtins.str, Global___MarkedSizes]:
+        """of the built-in segmentation, by region"""
+
     def __init__(
         self,
         *,
@@ -368,14 +394,48 @@ class Summaries(_message.Message):
         lesion_definition: _builtins.int = ...,
         presence: _abc.Mapping[_builtins.str, Global___Moments] | None = ...,
         validation_revision: _builtins.int = ...,
+        marked_sizes: _abc.Mapping[_builtins.str, Global___MarkedSizes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "presence", b"presence", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans", "validation_revision", b"validation_revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "marked_sizes", b"marked_sizes", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "presence", b"presence", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans", "validation_revision", b"validation_revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Summaries: _TypeAlias = Summaries  # noqa: Y015
+
+@_typing.final
+class MarkedSizes(_message.Message):
+    """How much a segmentation has marked in the scans with and without a region (fedward_protocol.scores.marked_sizes)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HISTOGRAM_FIELD_NUMBER: _builtins.int
+    SMALLEST_FIELD_NUMBER: _builtins.int
+    UNMARKED_POSITIVE_FIELD_NUMBER: _builtins.int
+    UNMARKED_NEGATIVE_FIELD_NUMBER: _builtins.int
+    smallest: _builtins.float
+    """the size from which a scan counted as positive"""
+    unmarked_positive: _builtins.int
+    """Set by the gateway under minCases: the scans without a mark that each group's first cell includes."""
+    unmarked_negative: _builtins.int
+    @_builtins.property
+    def histogram(self) -> Global___Histogram: ...
+    def __init__(
+        self,
+        *,
+        histogram: Global___Histogram | None = ...,
+        smallest: _builtins.float = ...,
+        unmarked_positive: _builtins.int = ...,
+        unmarked_negative: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["histogram", b"histogram"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["histogram", b"histogram", "smallest", b"smallest", "unmarked_negative", b"unmarked_negative", "unmarked_positive", b"unmarked_positive"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MarkedSizes: _TypeAlias = MarkedSizes  # noqa: Y015
 
 @_typing.final
 class RoundedSum(_message.Message):
@@ -2832,7 +2892,7 @@ class JobStatus(_message.Message):
 
     @_builtins.property
     def thresholds(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
-        """of a classifier: by class, chosen on the validation of the best model"""
+        """by class, or each region's smallest size; from the best model's validation"""
 
     def __init__(
         self,

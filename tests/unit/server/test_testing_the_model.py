@@ -8,6 +8,7 @@ from fedward_protocol.label_check.evidence import Estimate, Evidence
 from fedward_protocol.plan import Data, Evaluation, Model, Target
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.scores.marked_sizes import summarise_sizes
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -69,6 +70,23 @@ def test_the_test_is_asked_for_at_the_final_models_thresholds():
     target = Target(name="diagnosis", classes=("benign", "malignant"), threshold=0.3)
     job = selected(data=Data(dataset="data", test_fraction=0.2, targets=(target,)))
     assert instruction_for(job.state, "north").evaluate.thresholds == {"malignant": 0.3}
+
+
+@pytest.mark.parametrize(("given", "expected"), [(None, 20), ({"cyst": 3}, 3)])
+def test_a_segmentation_is_tested_at_the_smallest_size_that_its_validation_has_chosen(given, expected):
+    data = Data(dataset="data", test_fraction=0.2, regions={"cyst": ("cyst",)}, smallest_sizes=given)
+    job = SimulatedJob(rounds=1)
+    job.plan = job.plan.model_copy(update={"data": data})
+    job.restart()
+    job.start()
+    job.take(update_arrived("north", {}))
+    job.close()
+    sizes = summarise_sizes({"cyst": [0, 12, 30]}, {"cyst": [False, False, True]}, "abc", {})
+    summaries = Summaries(marked_sizes=sizes).message().SerializeToString()
+    metrics = {"dice": events.Mean(sum=0.5, count=1)}
+    job.record(events.SiteEvaluated, site="north", round=1, seconds=0, metrics=metrics, summaries=summaries)
+    job.record(events.ModelSelected, missing=())
+    assert instruction_for(job.state, "north").evaluate.thresholds == {"cyst": expected}
 
 
 def test_an_absent_external_site_delays_the_end_only_until_the_deadline():

@@ -417,6 +417,13 @@ spec:
                       exclusiveMinimum: true
                       maximum: 1
                       exclusiveMaximum: true
+                  smallestSizes:
+                    type: object
+                    description: 'For a region, the marked size from which a scan is positive: millilitres, or for 2D images
+                      pixels at the model''s resolution. If left out, the validation patients choose; a job that only evaluates
+                      has those of model.initial. Task: segmentation. Your own MONAI bundle ignores it'
+                    maxProperties: 256
+                    x-kubernetes-preserve-unknown-fields: true
               sites:
                 type: object
                 description: Participating sites
@@ -1635,7 +1642,8 @@ spec:
                     description: Its evaluation.metric over the sites that validated it
                   thresholds:
                     type: object
-                    description: 'Of a classifier: the probability from which each class is predicted'
+                    description: The probability from which a classifier predicts each class, or a segmentation's smallest
+                      sizes
                     maxProperties: 256
                     additionalProperties:
                       type: number
@@ -1914,31 +1922,33 @@ spec:
             == oldSelf.spec.data.decisionWeights)) && (has(self.spec.data.classLevel) == has(oldSelf.spec.data.classLevel)
             && (!has(self.spec.data.classLevel) || self.spec.data.classLevel == oldSelf.spec.data.classLevel)) && (has(self.spec.data.positiveShares)
             == has(oldSelf.spec.data.positiveShares) && (!has(self.spec.data.positiveShares) || self.spec.data.positiveShares
-            == oldSelf.spec.data.positiveShares)))) && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites)
-            || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study) == has(oldSelf.spec.study) && (!has(self.spec.study)
-            || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed) == has(oldSelf.spec.seed) && (!has(self.spec.seed)
-            || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training) == has(oldSelf.spec.training) && (!has(self.spec.training)
-            || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs) ? !has(self.spec.training.localEpochs)
-            || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs)
-            ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs == 2)) && (has(self.spec.training.localSteps)
-            == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps) || self.spec.training.localSteps
-            == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) == has(oldSelf.spec.training.proximal)
-            ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal : !has(self.spec.model.auto)
-            && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal ==
-            0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
-            || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
-            ? self.spec.training.batchSize == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer)
-            == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)
-            == has(oldSelf.spec.training.optimizer.name) ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name
-            == oldSelf.spec.training.optimizer.name : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name)
-            ? self.spec.training.optimizer.name == "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr)
-            == has(oldSelf.spec.training.optimizer.lr) ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr
-            == oldSelf.spec.training.optimizer.lr : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ?
-            self.spec.training.optimizer.lr == 0.0001 : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay)
-            == has(oldSelf.spec.training.optimizer.weightDecay) ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay
-            == oldSelf.spec.training.optimizer.weightDecay : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay)
-            ? self.spec.training.optimizer.weightDecay == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule)
-            == has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
+            == oldSelf.spec.data.positiveShares)) && (has(self.spec.data.smallestSizes) == has(oldSelf.spec.data.smallestSizes)
+            && (!has(self.spec.data.smallestSizes) || self.spec.data.smallestSizes == oldSelf.spec.data.smallestSizes))))
+            && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites))
+            && (has(self.spec.study) == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study))
+            && (has(self.spec.seed) == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed))
+            && (has(self.spec.training) == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs)
+            == has(oldSelf.spec.training.localEpochs) ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs
+            == oldSelf.spec.training.localEpochs : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs
+            == 2 : oldSelf.spec.training.localEpochs == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps)
+            && (!has(self.spec.training.localSteps) || self.spec.training.localSteps == oldSelf.spec.training.localSteps))
+            && (has(self.spec.training.proximal) == has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal)
+            || self.spec.training.proximal == oldSelf.spec.training.proximal : !has(self.spec.model.auto) && (has(self.spec.training.proximal)
+            ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal == 0.0)) && (has(self.spec.training.batchSize)
+            == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize) || self.spec.training.batchSize ==
+            oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize) ? self.spec.training.batchSize
+            == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer) == has(oldSelf.spec.training.optimizer)
+            && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name) == has(oldSelf.spec.training.optimizer.name)
+            ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name == oldSelf.spec.training.optimizer.name
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name) ? self.spec.training.optimizer.name ==
+            "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr) == has(oldSelf.spec.training.optimizer.lr)
+            ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr == oldSelf.spec.training.optimizer.lr
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ? self.spec.training.optimizer.lr == 0.0001
+            : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay) == has(oldSelf.spec.training.optimizer.weightDecay)
+            ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay == oldSelf.spec.training.optimizer.weightDecay
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay) ? self.spec.training.optimizer.weightDecay
+            == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule) ==
+            has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
             == oldSelf.spec.training.optimizer.schedule : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.schedule)
             ? self.spec.training.optimizer.schedule == "constant" : oldSelf.spec.training.optimizer.schedule == "constant"))))
             && (has(self.spec.training.loss) == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss

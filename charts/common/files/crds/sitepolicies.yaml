@@ -335,7 +335,7 @@ spec:
                               minimum: 0
                             maxClasses:
                               type: integer
-                              description: A classifier with more classes releases no histograms; 0 withholds all
+                              description: A model with more classes or regions releases no histograms; 0 withholds all
                               minimum: 0
                             intervals:
                               type: boolean
@@ -855,7 +855,7 @@ spec:
                         minimum: 0
                       maxClasses:
                         type: integer
-                        description: A classifier with more classes releases no histograms; 0 withholds all
+                        description: A model with more classes or regions releases no histograms; 0 withholds all
                         minimum: 0
                       intervals:
                         type: boolean

@@ -40,7 +40,9 @@ from fedward_protocol.kept_models import (
 )
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.base import MAX_SMALLEST_SIZE
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.marked_sizes import sized_regions
 from fedward_protocol.tensors import chunk_data
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -132,6 +134,7 @@ class Deliveries:
             needs_local=bool(plan.model.local) and not is_untrained,
             files={PLAN: KeptFile(sha256=token.plan_digest, nbytes=len(text), round=model.round)},
             thresholds=_thresholds(plan, finish),
+            smallest_sizes=_smallest_sizes(plan, finish),
             sites=ModelSites.read(finish.sites, plan) if finish.HasField("sites") else None,
         )
         try:
@@ -253,6 +256,12 @@ class Deliveries:
                 "model_removed", token, removed_job=job, digest=old.model.sha256, keep=token.keep_models
             )
             await asyncio.to_thread(self._store.remove, old)
+
+
+def _smallest_sizes(plan: Plan, finish: pb.Finish) -> dict[str, float]:
+    """Return the hub's smallest sizes for the plan's regions, without impossible ones."""
+    sizes = finish.thresholds
+    return {region: sizes[region] for region in sized_regions(plan) if 0 <= sizes.get(region, -1) <= MAX_SMALLEST_SIZE}
 
 
 def _thresholds(plan: Plan, finish: pb.Finish) -> dict[str, float]:

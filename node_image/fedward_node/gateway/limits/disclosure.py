@@ -19,6 +19,7 @@ from fedward_protocol.plan.deep_supervision import covering_heads
 from fedward_protocol.privacy import score_noise
 from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.scores.estimates.predictions import MOST_CLASSES
+from fedward_protocol.scores.marked_sizes import sized_regions
 from fedward_protocol.scores.presence import presence_names
 
 PROGRESS_PER_SECOND = 2.0
@@ -55,6 +56,7 @@ _SUMMARIES = (
     "lesion_definition",
     "gains",
     "histograms",
+    "marked_sizes",
     "noisy",
     "label_check",
     "validation_revision",
@@ -155,7 +157,7 @@ class Allowance:
         most_metrics: the most metrics that leave in one evaluation.
         has_moments: the sums from which confidence intervals are computed leave with the metrics.
         has_gains: sums of the score differences to a model that the site trained alone leave with the test.
-        most_classes: a classifier with more classes releases no histograms.
+        most_classes: a classifier with more classes, or a segmentation with more regions, releases no histograms.
         exports: the measurements of the trainer's speed and hardware that may leave.
         noise: the differential privacy of the scores, which then leave only as noisy sums; None if they are exact.
         has_scores: false if the policy requires noise that the job lacks.
@@ -220,6 +222,12 @@ class Allowance:
             return []
         # No more of them leave than the policy allows means.
         return presence_names(plan.data.region_names)[: self.most_metrics // 2 * 2]
+
+    def sized_regions(self, plan: Plan) -> tuple[str, ...]:
+        """Return the regions of a segmentation whose histograms of marked sizes may leave."""
+        regions = sized_regions(plan)
+        allows_more_than_means = self.has_exact_scores and self.has_moments and self.most_metrics > 0
+        return regions if allows_more_than_means and len(regions) <= self.most_classes else ()
 
     @property
     def has_unsuitable_scans(self) -> bool:

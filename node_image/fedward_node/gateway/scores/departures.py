@@ -117,7 +117,7 @@ class Departures:
         """
         if leaving.summaries.HasField("label_check") and _may_check_differ_by_few(leaving, size, token.min_cases):
             leaving.summaries.ClearField("label_check")  # it describes the training patients too
-        if not received.metrics and not received.summaries.histograms:
+        if not (received.metrics or received.summaries.histograms or received.summaries.marked_sizes):
             return
         cases = max((each.cases for each in received.summaries.moments.values()), default=0)
         record = self._record(token.job.uid, split)
@@ -163,7 +163,8 @@ def _identify_content(received: Report, size: SplitSize) -> str:
         # The cohort does not show a second correction of the same case, so only the same scores may leave again.
         given = Summaries.read(received.summaries)
         digest.update(json.dumps(metric_facts(received.metrics)).encode())
-        digest.update(Summaries(given.moments, given.histograms).message().SerializeToString(deterministic=True))
+        sums = Summaries(given.moments, given.histograms, marked_sizes=given.marked_sizes)
+        digest.update(sums.message().SerializeToString(deterministic=True))
     return digest.hexdigest()
 
 

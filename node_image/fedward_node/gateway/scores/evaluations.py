@@ -27,6 +27,7 @@ from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.mistakes import by_target
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
 from fedward_protocol.scores.estimates.rounding import with_reported_digits
+from fedward_protocol.scores.marked_sizes import MarkedSizes, protect_sizes
 from fedward_protocol.scores.region_metrics import revealing_metrics
 from fedward_protocol.scores.shown_metrics import most_important
 from fedward_protocol.scores.summaries import Summaries
@@ -67,8 +68,9 @@ def release(
     if is_small_group(patients, token.min_cases):
         _replace_scores(leaving, {}, Summaries(label_check=label_check))
         return
+    marked_sizes = _marked_sizes(given, allowance.sized_regions(plan), min_cases)
     if has_few_labels(received.summaries, plan, min_cases):
-        _replace_scores(leaving, {}, Summaries(label_check=label_check))
+        _replace_scores(leaving, {}, Summaries(label_check=label_check, marked_sizes=marked_sizes))
         if of_healthy := keep_false_positives(received, allowance):
             decided = ClinicalRelease(of_healthy, (), (), min_cases)
             _add_clinical_scores(of_healthy, leaving, given, decided, replace(allowance, min_cases=min_cases))
@@ -101,6 +103,7 @@ def release(
         gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
         label_check=label_check,
         presence=_presence(given, replace(allowance, min_cases=min_cases), plan),
+        marked_sizes=marked_sizes,
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
     means |= {
@@ -117,6 +120,11 @@ def release(
 
 def _presence(given: Summaries, allowance: Allowance, plan: Plan) -> dict[str, Moments]:
     return {name: given.presence[name] for name in allowance.presence_sums(plan) if name in given.presence}
+
+
+def _marked_sizes(given: Summaries, regions: Collection[str], min_cases: int) -> dict[str, MarkedSizes]:
+    protected = {name: protect_sizes(each, min_cases) for name, each in given.marked_sizes.items() if name in regions}
+    return {name: each for name, each in protected.items() if each is not None}
 
 
 def _add_unsuitable_scans(leaving: Report, given: Summaries, allowance: Allowance) -> None:
@@ -287,6 +295,7 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
         "validation_revision": found.validation_revision,
         "gains": {name: list(astuple(each)) for name, each in found.gains.items()},
         "histograms": {name: _histogram_facts(each) for name, each in found.histograms.items()},
+        "marked_sizes": {name: _size_facts(each) for name, each in found.marked_sizes.items()},
     }
     facts["unsuitable_scans"] = dict(found.unsuitable_scans)
     if found.label_check:
@@ -305,7 +314,12 @@ def _noisy_facts(sums: Mapping[str, NoisySums]) -> JsonValue:
     return {name: {"values": list(each.values), "deviation": each.deviation} for name, each in sums.items()}
 
 
-def _histogram_facts(histogram: Histogram) -> JsonValue:
+def _size_facts(sizes: MarkedSizes) -> JsonValue:
+    unmarked: list[JsonValue] = [sizes.unmarked_positive, sizes.unmarked_negative]
+    return _histogram_facts(sizes.histogram) | {"smallest": sizes.smallest, "unmarked": unmarked}
+
+
+def _histogram_facts(histogram: Histogram) -> dict[str, JsonValue]:
     facts: dict[str, JsonValue] = {
         "positive": _group_facts(histogram.positive),
         "negative": _group_facts(histogram.negative),
@@ -348,14 +362,15 @@ class Splits:
         return record.read_text() == evaluation.model_digest.hex() and self._has_first_thresholds(evaluation, token)
 
     def _has_first_thresholds(self, test: pb.Evaluation, token: JobToken) -> bool:
-        """Return whether a classifier's test uses the same decision thresholds as the plan's first test.
+        """Return whether a test uses the same decision thresholds, or smallest sizes, as the plan's first test.
 
         Different thresholds must not be used, because the counts of correct decisions at two thresholds would reveal
         the few patients whose scores lie between them. When a class is tested for the first time, its threshold is
         stored for later comparisons.
         """
-        histograms = Summaries.read(test.summaries).histograms
-        thresholds = {name: each.threshold for name, each in histograms.items() if each != _WITHHELD}
+        summaries = Summaries.read(test.summaries)
+        thresholds = {name: each.threshold for name, each in summaries.histograms.items() if each != _WITHHELD}
+        thresholds |= {name: each.smallest for name, each in summaries.marked_sizes.items()}
         record = self._folder / f"{token.plan_digest}.thresholds"
         first = json.loads(record.read_text()) if record.exists() else {}
         if not thresholds.keys() <= first.keys():

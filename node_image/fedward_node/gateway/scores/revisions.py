@@ -40,7 +40,7 @@ class Revisions:
     def mark(self, leaving: Report, job: str, *, has_noise: bool) -> None:
         """Add the count to an outgoing validation, unless it has no scores."""
         summaries = leaving.summaries
-        has_sums = summaries.histograms or summaries.noisy_means or summaries.noisy_classes
+        has_sums = summaries.histograms or summaries.marked_sizes or summaries.noisy_means or summaries.noisy_classes
         if not (has_sums or leaving.metrics.keys() - {WITHHELD}):
             return
         counts = self._read(job)

@@ -103,7 +103,9 @@ class Remainders:
 
         The hub chooses the order, so a sample that follows a validation of all patients is checked too.
         """
-        has_scores = leaving.metrics.keys() - {WITHHELD} or leaving.summaries.histograms
+        has_scores = (
+            leaving.metrics.keys() - {WITHHELD} or leaving.summaries.histograms or leaving.summaries.marked_sizes
+        )
         if token.min_cases <= 1 or not has_scores:
             return
         record = self._folder / f"{hashlib.sha256(token.job.uid.encode()).hexdigest()[:32]}.coverage"

@@ -53,7 +53,9 @@ class ModelInStatus(Resource):
     sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
     score: float | None = Field(None, description="Its evaluation.metric over the sites that validated it")
     thresholds: dict[str, float] | None = Field(
-        None, max_length=256, description="Of a classifier: the probability from which each class is predicted"
+        None,
+        max_length=256,
+        description="The probability from which a classifier predicts each class, or a segmentation's smallest sizes",
     )
     sites: tuple[Name, ...] | None = Field(
         None, max_length=256, description="Sites whose updates were in the round that produced it"

@@ -52,6 +52,13 @@ class Cell:
             self.cases + other.cases, self.patients + other.patients, self.sum + other.sum, self.squares + other.squares
         )
 
+    def check(self) -> None:
+        """Raise ValueError if the cell has counts or sums that no real scores could produce."""
+        has_counts = self.cases > 0 and 0 <= self.patients <= self.cases
+        has_sums = self.sum**2 <= self.cases * self.squares <= (self.cases * LAST_BIN) ** 2
+        if not (has_counts and has_sums):
+            raise ValueError("a histogram has a cell with impossible counts or sums")
+
 
 @dataclass(frozen=True, slots=True)
 class Group:
@@ -80,10 +87,7 @@ class Group:
         if len(self.cells) > _MAX_GROUP_CELLS:
             raise ValueError(f"a histogram has {len(self.cells)} cells, {_MAX_GROUP_CELLS} at most")
         for cell in self.cells:
-            has_counts = cell.cases > 0 and 0 <= cell.patients <= cell.cases
-            has_sums = cell.sum**2 <= cell.cases * cell.squares <= (cell.cases * LAST_BIN) ** 2
-            if not (has_counts and has_sums):
-                raise ValueError("a histogram has a cell with impossible counts or sums")
+            cell.check()
         if not 0 <= self.correct <= self.cases <= _MAX_CASES or (self.cells and not self.patients):
             raise ValueError("a histogram has impossible counts")
         # An empty group arrives with the wire's default of 0.
@@ -156,10 +160,13 @@ def protect(histogram: Histogram, min_cases: int) -> Histogram:
     groups = (histogram.positive, histogram.negative)
     if any(group.cells and is_small_group(group.patients, min_cases) for group in groups):
         return Histogram()
-    positive, negative = (
-        replace(group, cells=_merge(group.cells, lambda cell: cell.patients, min_cases)) for group in groups
-    )
+    positive, negative = (replace(group, cells=merge_small_cells(group.cells, min_cases)) for group in groups)
     return replace(histogram, positive=positive, negative=negative)
+
+
+def merge_small_cells(cells: Sequence[Cell], min_cases: int) -> tuple[Cell, ...]:
+    """Merge neighbouring cells until each has `min_cases` patients. Together they must have that many."""
+    return _merge(cells, lambda cell: cell.patients, min_cases)
 
 
 def probability_at(bins: Floats) -> Floats:

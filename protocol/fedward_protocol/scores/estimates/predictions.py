@@ -40,7 +40,7 @@ def by_class(
     probabilities = _columns(scores, "scores")
     truth = _columns(labels, "labels")
     cases, width = probabilities.shape
-    owners = _numbered(range(cases) if patients is None else patients)
+    owners = number_patients(range(cases) if patients is None else patients)
     if not cases == len(truth) == len(owners):
         raise ValueError(f"{cases} scores, {len(truth)} labels and {len(owners)} patients: pass one for each case")
     if not cases:
@@ -89,7 +89,8 @@ def _columns(values: ArrayLike, what: str) -> Floats:
     return array[:, None] if array.ndim == 1 else array
 
 
-def _numbered(patients: Iterable[Hashable]) -> NDArray[np.int64]:
+def number_patients(patients: Iterable[Hashable]) -> NDArray[np.int64]:
+    """Return the number of each case's patient, from 0."""
     numbers: dict[Hashable, int] = {}
     return np.array([numbers.setdefault(patient, len(numbers)) for patient in patients], np.int64)
 

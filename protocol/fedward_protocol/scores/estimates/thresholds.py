@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
+from numpy.typing import ArrayLike
 
 from fedward_protocol.scores.estimates.histograms import LAST_BIN, Group, Histogram, position_of, probability_at
 from fedward_protocol.scores.estimates.intervals import wilson_interval
@@ -46,17 +47,29 @@ def choose_thresholds(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, flo
     """
     found = {}
     for name, histograms in per_class(sites).items():
-        positives, negatives = _totals(histograms)
-        if not (positives.any() and negatives.any()):
-            continue
-        youden = (np.cumsum(negatives) / negatives.sum() - np.cumsum(positives) / positives.sum()).round(9)
-        if youden.max() <= 0:
+        youden = youden_by_bin(histograms, np.arange(-LAST_BIN, LAST_BIN + 1))
+        if youden is None or youden.max() <= 0:
             continue
         # No case lies in the run of equally good bins, so its middle is farthest from both neighbours.
-        first = int(youden.argmax())
-        length = int(np.argmax(youden[first:] < youden[first]))
-        found[name] = float(probability_at(np.array(first + (length - 1) // 2 + 0.5 - LAST_BIN)))
+        run = best_run(youden)
+        found[name] = float(probability_at(np.array(run[(len(run) - 1) // 2] + 0.5 - LAST_BIN)))
     return found
+
+
+def youden_by_bin(sites: Sequence[Histogram], bins: ArrayLike) -> Floats | None:
+    """Return Youden's index for a threshold just above each of `bins`; None without positive or negative cases."""
+    positives, negatives = _totals(sites)
+    if not (positives.any() and negatives.any()):
+        return None
+    youden = np.cumsum(negatives) / negatives.sum() - np.cumsum(positives) / positives.sum()
+    return np.asarray(youden[np.add(bins, LAST_BIN)].round(9))
+
+
+def best_run(values: Floats) -> range:
+    """Return the positions of the first run of the highest value."""
+    first = int(values.argmax())
+    is_lower = np.append(values[first:] < values[first], True)
+    return range(first, first + int(is_lower.argmax()))
 
 
 def at_threshold(histogram: Histogram, threshold: float) -> Histogram:

@@ -204,7 +204,7 @@ def test_false_positives_are_counted_and_are_not_called_misses(tmp_path):
     for text in screening(tmp_path, *rows):
         assert "0.983" in text
         assert "30 of 44 patients" in text
-        assert "smallest volume" in text
+        assert "smallest size" in text
         assert "fails to detect" not in text
 
 
@@ -219,7 +219,7 @@ def test_false_positives_are_first_put_down_to_a_rule_that_can_cause_them(tmp_pa
 def test_misses_do_not_get_the_remedy_for_false_positives(tmp_path):
     for text in screening(tmp_path, ("dice", 0.1, 7), ("dice_present", 0.117, 6), ("false_alarms", 1 / 44, 44)):
         assert "fails to detect lesion (Dice 0.117" in text
-        assert "smallest volume" not in text
+        assert "smallest size" not in text
 
 
 def test_healthy_controls_have_nothing_to_miss(tmp_path):

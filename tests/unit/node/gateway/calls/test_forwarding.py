@@ -252,6 +252,11 @@ async def through_tests(site):
     new_job(site, classifies=False, regions={"tumour": ("tumour",)})
     yield await released(site, trainers_evaluation(site, clinically_scored(false_lesions=[0, 1]), test=True))
 
+    new_job(site, classifies=False, regions={"tumour": ("tumour",)})
+    screened = replace(segmented([0.8] * 4).single, drawn={"tumour": [True, False] * 2}, sizes={"tumour": [0, 0, 9, 3]})
+    sent = trainers_evaluation(site, fedward.Scores(screened), test=True, thresholds={"tumour": 5})
+    yield await released(site, sent, min_cases=2)
+
     new_job(site)
     alone = site.plan.evaluation.model_copy(update={"train_alone": True})
     site.plan = site.plan.model_copy(update={"evaluation": alone})

@@ -30,7 +30,9 @@ COVERED_AS_A_WHOLE = {
         "lesion_definition",
         "presence",
         "validation_revision",
+        "marked_sizes",
     },
+    "MarkedSizes": {"histogram", "smallest", "unmarked_positive", "unmarked_negative"},
     # This never leaves; see tests/attacks/test_false_alarms.py.
     "GroupSize": {"patients", "beyond_regions", "smallest_difference", "unscored_cases", "unscored_patients"},
     "LabelCheck": {
@@ -99,6 +101,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "moments",
         "gains",
         "histograms",
+        "marked_sizes",
         "noisy",
         "subgroups",
         "label_check",
