@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Annotated, Any, get_args, get_type_hints
 
-from pydantic import AliasChoices, Field, TypeAdapter, ValidationError
+from pydantic import AliasChoices, Field, SkipValidation, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
 from fedward_imaging.datasets.description_fields import (
@@ -38,7 +38,7 @@ from fedward_imaging.datasets.description_fields import (
     switch,
 )
 from fedward_imaging.datasets.json_files import read_json
-from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PLACEHOLDERS, PathPattern
+from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PLACEHOLDERS, PathPattern, Values
 from fedward_protocol.reasons import Reason, RefusedError
 
 DESCRIPTION = "dataset.json"
@@ -57,6 +57,25 @@ _UNCHECKED_KEYS = ("labels", "file_ending", "targets", "resampleTo")
 _COLUMN_KEYS = {role: f"{role}Column" for role in ("scan", "patient", "split")}
 
 
+@dataclass(slots=True)
+class CaseFiles:
+    """The files that a description gives one case: by its patterns, by the rows of its table, or by its own list.
+
+    Attributes:
+        values: the case's name, patient, split and class, as far as they are given.
+        scans: each file with its channel, or with "" if it holds all channels.
+        masks: each file with its label, or with "" if it is a label map.
+        cohort: a table's own wording for the split. It is not among `values`, from which a case's name may be made.
+        has_surplus: further files are named like the channels of this scan, which makes it unusable.
+    """
+
+    values: Values
+    scans: list[tuple[str, Path]] = field(default_factory=list)
+    masks: list[tuple[str, Path]] = field(default_factory=list)
+    cohort: str = ""
+    has_surplus: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class Description:
     """A dataset.json; empty for a dataset without one.
@@ -66,6 +85,7 @@ class Description:
     Attributes:
         folder: the folder that holds dataset.json.
         document: the parsed JSON, from which the lists of cases are read.
+        listed: the files of each case. Only a guess lists them here, because it writes no table.
         channels: the channels' names by their number.
         labels: the values of each label, without the background.
         class_order: nnU-Net's `regions_class_order`.
@@ -94,6 +114,7 @@ class Description:
 
     folder: Path
     document: dict[str, Any] = field(default_factory=dict)
+    listed: SkipValidation[Sequence[CaseFiles]] = field(default=(), kw_only=True)
     channels: Annotated[Channels, Field(validation_alias=AliasChoices("channel_names", "modality"))] = field(
         default_factory=dict
     )
@@ -198,8 +219,9 @@ def parse_description(folder: Path, document: Any) -> Description:
     document = {key: value for key, value in document.items() if value is not None}
     _check_spelling(document)
     columns = {role: document[key] for role, key in _COLUMN_KEYS.items() if key in document}
+    without_alias = {"folder": folder, "document": document, "columns": columns, "listed": ()}
     try:
-        description = _model().validate_python(document | {"folder": folder, "document": document, "columns": columns})
+        description = _model().validate_python(document | without_alias)
     except ValidationError as error:
         raise _refusal(error) from None
     _check_paths(description)

@@ -10,7 +10,7 @@ from pathlib import Path
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Labels, LesionLabels, Volume
 from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.discovery.segmented import find_cases
 from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
 from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.legend.resolve import read_legends

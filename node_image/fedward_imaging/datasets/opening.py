@@ -19,7 +19,7 @@ from fedward_imaging.datasets.common_grid import declared_grid_channel
 from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import invalid
 from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.discovery.segmented import find_cases
 from fedward_imaging.datasets.opened import CheckedDataset, Dataset, Reader, find_folder
 from fedward_imaging.datasets.pooled import open_pool
 from fedward_imaging.datasets.selection import Selection

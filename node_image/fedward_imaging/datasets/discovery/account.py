@@ -134,9 +134,7 @@ def account_of(folder: CaseTable, data: Data, shown: Case | None = None) -> Acco
     sources = {"patients": describe_patients(folder, data), "split": split}
     given = {topic: f"from {folder.sources[topic]}" for topic in ("cases", "classes") if topic in folder.sources}
     given |= {topic: folder.sources[topic] for topic in ("slices", "grid") if topic in folder.sources}
-    return Account(
-        _groups(root, files, uses), given | sources, folder.columns, _example(root, shown), _paths(folder, files)
-    )
+    return Account(_groups(root, files, uses), given | sources, folder.columns, _example(root, shown), _paths(folder))
 
 
 def account_of_inputs(
@@ -195,7 +193,7 @@ def _example(root: Path, case: Case | None) -> dict[str, str]:
     return {part: text for part, text in parts.items() if text}
 
 
-def _paths(folder: CaseTable, files: Sequence[Path]) -> dict[str, Any]:
+def _paths(folder: CaseTable) -> dict[str, Any]:
     """Return the dataset.json fields, such as "scanPath", that would locate this dataset's files.
 
     A standard layout needs none.
@@ -213,10 +211,10 @@ def _paths(folder: CaseTable, files: Sequence[Path]) -> dict[str, Any]:
         cases = [replace(case, classes={}) for case in folder.cases if case.images]
     else:
         cases = [replace(case, classes={CLASS: name}) for case in folder.cases for name in case.classes.values()]
-    fields = checked_patterns(description.folder, cases, files)
+    fields = checked_patterns(folder.snapshot, cases)
     healthy = {case.image_files for case in folder.cases if case.is_blank}
     if fields and healthy:
-        described = described_cases(parse_description(description.folder, fields), files)
+        described = described_cases(folder.snapshot, parse_description(description.folder, fields))
         if healthy - {case.image_files for case in described.cases}:
             # Whoever copied these patterns would lose the healthy scans that lie elsewhere.
             return {}

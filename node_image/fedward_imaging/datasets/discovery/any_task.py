@@ -2,40 +2,32 @@
 
 from __future__ import annotations
 
-import re
 import shlex
-from collections import defaultdict
-from collections.abc import Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case
+from fedward_imaging.datasets.cases import PAIRS_FORMAT
 from fedward_imaging.datasets.description import (
     DescriptionError,
 )
 from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET
 from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.discovery.layouts import find_cases
-from fedward_imaging.datasets.discovery.mask_content import mask_kinds
-from fedward_imaging.datasets.discovery.masks import is_modality
-from fedward_imaging.datasets.discovery.pairs import have_sizes_of_scans
-from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.discovery.mask_content import content_of, mask_kinds
+from fedward_imaging.datasets.discovery.segmented import find_cases
 from fedward_imaging.datasets.refusals import (
     ExplainedError,
+    OfferedDescription,
     OnlyClassesError,
     UndescribedError,
     descriptions_for,
 )
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables.table_search import has_table
-from fedward_imaging.datasets.words import folder_words, words_of
-from fedward_protocol.datasets.channels import channel_name
+from fedward_imaging.samples import evenly
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 
-_DOMAIN = re.compile("source|domain|(un)?(labell?ed|annotated|segmented)")
-
-
+_FEW_PAIRS = 3
 _MIN_IN_UNASKED_FOLDER = 5
 """If the job names no target, folders count as classes only if they hold at least this many scans on average."""
 
@@ -108,11 +100,7 @@ def _unasked(snapshot: Snapshot, refusal: RefusedError | None = None) -> CaseTab
         return None if has_masks and not folder.is_table_chosen else folder
     if folder.description.targets:
         return folder
-    return (
-        folder
-        if _has_evident_classes(folder, has_masks=has_masks) and not _has_class_of_masks(folder, refusal)
-        else None
-    )
+    return folder if _are_folders_classes(folder, refusal, has_masks=has_masks) else None
 
 
 def _is_about_declaration(refused: RefusedError) -> bool:
@@ -146,31 +134,18 @@ def _unread_mask_notices(classified: CaseTable, refusal: RefusedError) -> tuple[
     return (SiteFinding.of(Code.FILES_UNUSED, 1, message, remedy, hint=descriptions_for(refusal)),)
 
 
-def _has_evident_classes(folder: CaseTable, *, has_masks: bool) -> bool:
+def _are_folders_classes(folder: CaseTable, refusal: RefusedError | None, *, has_masks: bool) -> bool:
+    """Return whether the folders are evidently classes. If they only may be, `refusal` offers that reading too."""
     classes = {name for case in folder.cases for name in case.classes.values()}
     if not 1 < len(classes) <= len(folder.cases) / _MIN_IN_UNASKED_FOLDER:
         return False
-    # Beside masks, folders may also hold patients, or versions of the same scans.
-    are_numbered = all(any(map(str.isdecimal, name)) for name in classes)
-    are_versions = 2 * len({path.name for case in folder.cases for path in case.files}) <= len(folder.cases)
-    are_modalities = all(any(map(is_modality, folder_words(name))) for name in classes)
-    return not (has_masks and (are_numbered or are_versions or are_modalities or _are_domains(folder.cases)))
-
-
-def _are_domains(cases: Sequence[Case]) -> bool:
-    """Return whether the supposed classes are parts of a segmentation dataset, and not findings.
-
-    They are if a folder is named like source/ or unlabelled/, or if each holds the scans of another modality.
-    """
-    last_words: dict[str, set[str]] = defaultdict(set)
-    for case in filter(lambda case: case.is_labelled, cases):
-        for name in case.classes.values():
-            last_words[name].update(words_of(stem_of(case.files[0].name))[-1:])
-    if any(_DOMAIN.fullmatch(word) for name in last_words for word in folder_words(name)):
-        return True
-    distinct = set().union(*last_words.values())
-    have_one_each = len(distinct) > 1 and all(len(words) == 1 for words in last_words.values())
-    return have_one_each and all(is_modality(channel_name(word)) or word.endswith(("t1", "t2")) for word in distinct)
+    if not has_masks:
+        return not _has_class_of_masks(folder, refusal)
+    # Beside masks, folders may as well hold patients, modalities, or versions of the same scans.
+    if isinstance(refusal, UndescribedError):
+        as_classes = OfferedDescription("no masks, if the folders are classes", {"targets": [FOLDER_TARGET]})
+        refusal.narrow(lambda choices: [*choices, as_classes])
+    return False
 
 
 def _serves_declared_targets(folder: CaseTable) -> bool:
@@ -180,4 +155,11 @@ def _serves_declared_targets(folder: CaseTable) -> bool:
     description = folder.description
     if not description.targets or description.labels or description.mask_names:
         return False
-    return 2 * sum(case.is_labelled for case in folder.cases) < len(folder.cases) or not have_sizes_of_scans(folder)
+    return 2 * sum(case.is_labelled for case in folder.cases) < len(folder.cases) or not _have_sizes_of_scans(folder)
+
+
+def _have_sizes_of_scans(folder: CaseTable) -> bool:
+    """Return whether, in a small sample of cases, any mask has the size of its scan, in any order of the axes."""
+    drawn = [(case.files[0], case.label.path) for case in folder.cases if case.label]
+    contents = [(content_of(scan), content_of(mask)) for scan, mask in evenly(drawn, _FEW_PAIRS)]
+    return any(scan and mask and sorted(scan.shape) == sorted(mask.shape) for scan, mask in contents)

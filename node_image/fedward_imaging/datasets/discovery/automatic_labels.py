@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 
@@ -26,8 +26,7 @@ def listed_in(document: Mapping[str, Any]) -> set[str]:
     return set(map(str, names))
 
 
-def automatic_label_notices(folder: CaseTable, description: Description) -> tuple[SiteFinding, ...]:
+def automatic_label_notices(cases: Sequence[Case], description: Description) -> tuple[SiteFinding, ...]:
     """Warn about the cases under "automaticLabels" in dataset.json, unless they are set aside."""
     names = listed_in(description.document).difference(description.set_aside)
-    cases = [case.name for case in folder.cases if case.name in names]
-    return finding_about(cases, Code.LABELS_AUTOMATIC, MESSAGE, REMEDY)
+    return finding_about([case.name for case in cases if case.name in names], Code.LABELS_AUTOMATIC, MESSAGE, REMEDY)

@@ -1,85 +1,29 @@
-"""Make a list of cases from files whose meaning is known, whether patterns, a table or a guess gave it."""
+"""Make the cases of a description, whether its patterns, its table or its own list gives their files."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.case_table import CaseTable, Suspicion, Unused
-from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Volume
+from fedward_imaging.datasets.description import CaseFiles, Description, invalid
 from fedward_imaging.datasets.files import names_by_path
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, plain_channel, stem_of
-from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, PATIENT, SPLIT, Values
+from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, PATIENT, SPLIT
 from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import cohort_split, split_named
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.findings import Code, SiteFinding, finding_about
+from fedward_protocol.reasons import Reason
 from fedward_protocol.splits import Split
 
 
-@dataclass(frozen=True, slots=True)
-class CaseList:
-    """The cases that path patterns, a table or a guess yield, still without final patients, splits and label values.
-
-    Attributes:
-        source: the names of the files that list the cases, as shown to the user; "" if the cases were guessed.
-        unused: the files that are left aside, with the reason.
-        tables: the tables that list the cases.
-        telling_columns: the unused table columns whose values differ between rows that give masks of the same scan.
-            They may name a label or an observer.
-        stray_masks, suspicions: as in `CaseTable`.
-    """
-
-    cases: tuple[Case, ...]
-    channels: tuple[str, ...]
-    source: str = ""
-    notices: tuple[SiteFinding, ...] = ()
-    unused: Mapping[Path, Unused] = field(default_factory=dict)
-    tables: tuple[Path, ...] = ()
-    telling_columns: tuple[str, ...] = ()
-    stray_masks: tuple[str, ...] = ()
-    suspicions: tuple[Suspicion, ...] = ()
-
-    def as_folder(self, layout: str, snapshot: Snapshot) -> CaseTable:
-        """Return a `CaseTable`, the description of a dataset, with these cases and without label names or values."""
-        folder = CaseTable(
-            snapshot,
-            layout,
-            self.cases,
-            self.channels,
-            {},
-            notices=self.notices,
-            unused=self.unused,
-            case_tables=self.tables,
-            stray_masks=self.stray_masks,
-            suspicions=self.suspicions,
-        )
-        return folder.with_source("cases", self.source) if self.source else folder
-
-
-@dataclass(slots=True)
-class Entry:
-    """The files of one case.
-
-    Attributes:
-        values: the case's name, patient, split and class, as far as they are given.
-        scans: each file with its channel, or with "" if it holds all channels.
-        masks: each file with its label, or with "" if it is a label map.
-        cohort: a table's own wording for the split. It is not among `values`, from which a case's name may be made.
-    """
-
-    values: Values
-    scans: list[tuple[str, Path]] = field(default_factory=list)
-    masks: list[tuple[str, Path]] = field(default_factory=list)
-    cohort: str = ""
-
-
-def list_cases(entries: Sequence[Entry], description: Description, source: str) -> CaseList:
-    """Build the list of a dataset's cases from `entries`, each of which holds the files of one case.
+def list_cases(snapshot: Snapshot, description: Description, entries: Sequence[CaseFiles]) -> CaseTable:
+    """Return a table with a case for each entry, still without the meaning of its masks.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if a case has two files for one channel.
@@ -96,7 +40,8 @@ def list_cases(entries: Sequence[Entry], description: Description, source: str) 
             patient=entry.values.get(PATIENT),
             split=split or Split.UNDECIDED,
             classes={CLASS: entry.values[CLASS]} if CLASS in entry.values else {},
-            aliases=(entry.values[CASE],) if CASE in entry.values else (),
+            aliases=(entry.values[CASE],) if entry.values.get(CASE, name) != name else (),
+            fault=surplus_fault(channels) if entry.has_surplus else None,
         )
         cases.append(with_mask_files(case, entry.masks))
     with_others = [case.name for case, entry in zip(cases, entries, strict=True) if len(entry.scans) > len(case.images)]
@@ -106,7 +51,8 @@ def list_cases(entries: Sequence[Entry], description: Description, source: str) 
         "cases have a channel that most others lack, which is left out",
         'List the channels under "channel_names" in dataset.json.',
     )
-    return CaseList(tuple(case for case in cases if case.images), channels, source, notices)
+    with_scans = tuple(case for case in cases if case.images)
+    return CaseTable(snapshot, PAIRS_FORMAT, with_scans, channels, {}, notices=notices)
 
 
 def with_mask_files(scan: Case, masks: Sequence[tuple[str, Path]]) -> Case:
@@ -140,6 +86,12 @@ def channel_of(text: str, description: Description) -> str:
     return plain_channel(text) if text else ""
 
 
+def surplus_fault(channels: Sequence[str]) -> tuple[Reason, str, str]:
+    """Return the fault of a scan that has more files than there are channels."""
+    remedy = f"give one file for each of {', '.join(channels)}"
+    return Reason.CASE_UNREADABLE, "a scan has more files than channels", remedy
+
+
 def stray_mask_notices(masks: Sequence[str]) -> tuple[SiteFinding, ...]:
     """Warn about masks that belong to no scan."""
     return finding_about(
@@ -150,7 +102,7 @@ def stray_mask_notices(masks: Sequence[str]) -> tuple[SiteFinding, ...]:
     )
 
 
-def _channels(entries: Sequence[Entry], description: Description) -> tuple[str, ...]:
+def _channels(entries: Sequence[CaseFiles], description: Description) -> tuple[str, ...]:
     counts = Counter(channel for entry in entries for channel in dict(entry.scans))
     given = [channel_of(each.given[CHANNEL], description) for each in description.scan_paths if each.given]
     # The names of channels leave the site, and one that few cases have may be a patient's.
@@ -162,7 +114,7 @@ def _channels(entries: Sequence[Entry], description: Description) -> tuple[str, 
     return channels
 
 
-def _images(entry: Entry, channels: Sequence[str], description: Description) -> dict[str, Volume]:
+def _images(entry: CaseFiles, channels: Sequence[str], description: Description) -> dict[str, Volume]:
     files: dict[str, Path] = {}
     for channel, path in entry.scans:
         if files.setdefault(channel, path) != path and channel in ("", *channels):
@@ -175,20 +127,22 @@ def _images(entry: Entry, channels: Sequence[str], description: Description) -> 
     return {name: Volume(files[name]) for name in channels if name in files}
 
 
-def _names(entries: Sequence[Entry]) -> list[str]:
+def _names(entries: Sequence[CaseFiles]) -> list[str]:
     """Return a distinct name for each case: the value of its {case} placeholder, or else its file's name.
 
     Names that collide are extended by the other placeholders' values, or else by their folders.
     """
 
-    def long_name(entry: Entry) -> str:
+    def long_name(entry: CaseFiles) -> str:
         return "_".join(entry.values.values())
 
-    def short_name(entry: Entry) -> str:
+    def short_name(entry: CaseFiles) -> str:
         channel, path = entry.scans[0]
         return entry.values.get(CASE) or (long_name(entry) if channel else "") or stem_of(path.name)
 
     names = list(map(short_name, entries))
+    if len(set(map(str.casefold, names))) == len(names):
+        return names
     long_names = [long_name(entry) if CASE in entry.values else "" for entry in entries]
     paths = names_by_path([entry.scans[0][1] for entry in entries])
     numbered = [f"{path}_{number}" for number, path in enumerate(paths, 1)]

@@ -9,10 +9,10 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
-from fedward_imaging.datasets.case_table import Unused
+from fedward_imaging.datasets.case_table import CaseTable, Unused
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.description import Description
-from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, mask_files
+from fedward_imaging.datasets.description import CaseFiles, Description
+from fedward_imaging.datasets.discovery.case_list import channel_of, list_cases, mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, LABEL, PATIENT, SPLIT
@@ -69,7 +69,7 @@ class _Images:
         return found[0] if found else None
 
 
-def tabled_cases(snapshot: Snapshot) -> CaseList:
+def tabled_cases(snapshot: Snapshot) -> CaseTable:
     """Return the cases of the tables that dataset.json gives as "caseTable".
 
     Rows with the same image, or with the same "case" if there is a column "channel", make one case.
@@ -81,7 +81,7 @@ def tabled_cases(snapshot: Snapshot) -> CaseList:
     images = _Images(description.folder, snapshot.images)
     paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
     is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
-    entries: dict[object, Entry] = {}
+    entries: dict[object, CaseFiles] = {}
     lost = []
     telling: list[str] = []
     for path in paths:
@@ -101,7 +101,7 @@ def tabled_cases(snapshot: Snapshot) -> CaseList:
             label = values.pop(LABEL, "")
             if (mask and LABEL in positions and not label) or (channel and CASE not in values):
                 raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}', "fill it in")
-            entry = entries.setdefault((values.get(PATIENT), values[CASE]) if channel else scan, Entry(values))
+            entry = entries.setdefault((values.get(PATIENT), values[CASE]) if channel else scan, CaseFiles(values))
             if entry.values != values:
                 raise table.invalid(f"gives a scan another case, patient or split in line {row.line}", "keep one")
             entry.cohort = row.cells[positions[SPLIT]] if SPLIT in positions else path.stem
@@ -113,7 +113,7 @@ def tabled_cases(snapshot: Snapshot) -> CaseList:
         telling += _telling_columns(table, positions.values(), [list(rows.values()) for rows in joined.values()])
     if not entries:
         raise table.invalid("has no row whose image and mask are in the folder", "give their paths from the table")
-    found = list_cases(list(entries.values()), description, listed(path.name for path in paths))
+    found = list_cases(snapshot, description, list(entries.values()))
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
     notices = finding_about(lost, Code.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
     notices += _shared_mask_notices(found.cases)
@@ -127,7 +127,11 @@ def tabled_cases(snapshot: Snapshot) -> CaseList:
     )
     unused = dict.fromkeys(images.paths, Unused.NO_CASE)
     return replace(
-        found, notices=found.notices + notices, unused=unused, tables=tuple(paths), telling_columns=tuple(telling)
+        found,
+        notices=found.notices + notices,
+        unused=unused,
+        case_tables=tuple(paths),
+        sources={"cases": listed(path.name for path in paths)},
     )
 
 

@@ -8,13 +8,14 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.case_table import Suspicion, Unused
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
-from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, stray_mask_notices
-from fedward_imaging.datasets.files import count_kinds, image_files
+from fedward_imaging.datasets.case_table import CaseTable, Suspicion, Unused
+from fedward_imaging.datasets.description import DESCRIPTION, CaseFiles, Description, invalid
+from fedward_imaging.datasets.discovery.case_list import channel_of, list_cases, stray_mask_notices
+from fedward_imaging.datasets.files import count_kinds
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CHANNEL, CLASS, LABEL, PATIENT, SPLIT, PathPattern, Values
 from fedward_imaging.datasets.refusals import with_example
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import split_of_text
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.findings import Code, SiteFinding, finding_about
@@ -47,24 +48,24 @@ class _Fit:
         return key, self.readings[key]
 
 
-def described_cases(description: Description, files: Sequence[Path]) -> CaseList:
+def described_cases(snapshot: Snapshot, description: Description) -> CaseTable:
     """Return the scans that fit the patterns, each with the masks that have the same placeholder values.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no scan fits, or a mask belongs to several.
     """
-    paths = {path: relative_path(description.folder, path) for path in image_files(files)}
+    paths = {path: relative_path(description.folder, path) for path in snapshot.images}
     paths = {path: text for path, text in paths.items() if not text.startswith("../")}
     scans, masks = _scans_and_masks(paths, description)
     if not scans:
-        raise nothing_fits("scanPath", description, files)
+        raise nothing_fits("scanPath", description, snapshot)
     drawn = {key for fit in masks.values() for key in fit.readings}
-    owners: dict[_Key, dict[object, Entry]] = defaultdict(dict)
+    owners: dict[_Key, dict[object, CaseFiles]] = defaultdict(dict)
     for path, fit in scans.items():
         key, (reading, *_) = fit.choose(drawn)
         values = {name: value for name, value in reading.items() if name != CHANNEL}
         identity = frozenset(values.items()) if CHANNEL in reading else path
-        owners[key].setdefault(identity, Entry(values)).scans.append((reading.get(CHANNEL, ""), path))
+        owners[key].setdefault(identity, CaseFiles(values)).scans.append((reading.get(CHANNEL, ""), path))
     entries = [entry for group in owners.values() for entry in group.values()]
     owners |= {key: owners[of_scan] for key, of_scan in _with_other_zeros(drawn, owners).items()}
     strays = []
@@ -75,7 +76,7 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
             _add_mask(_only_owner(fitting, path, paths), path, reading, paths)
         else:
             strays.append(paths[path])
-    found = list_cases(entries, description, DESCRIPTION)
+    found = list_cases(snapshot, description, entries)
     others = {path: text for path, text in paths.items() if path not in scans and path not in masks}
     missed = _missed_masks(others.values(), [paths[path] for path in masks], description)
     notices = (
@@ -86,11 +87,17 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
     )
     unused = dict.fromkeys(others, Unused.NO_PATTERN)
     copies = _renamed_masks(others.values(), description)
-    found = replace(found, suspicions=_unclear_patients(scans, drawn, description))
-    return replace(found, notices=notices, unused=unused, stray_masks=(*strays, *missed, *copies))
+    return replace(
+        found,
+        notices=notices,
+        unused=unused,
+        stray_masks=(*strays, *missed, *copies),
+        suspicions=_unclear_patients(scans, drawn, description),
+        sources={"cases": DESCRIPTION},
+    )
 
 
-def without_unlabelled_splits(found: CaseList) -> CaseList:
+def without_unlabelled_splits(found: CaseTable) -> CaseTable:
     """Leave out the test scans, or the validation scans, if none of them has a mask.
 
     Challenges often publish these splits without labels.
@@ -101,14 +108,14 @@ def without_unlabelled_splits(found: CaseList) -> CaseList:
     return replace(found, cases=cases, unused={**found.unused, **unused})
 
 
-def nothing_fits(key: str, description: Description, files: Sequence[Path]) -> RefusedError:
+def nothing_fits(key: str, description: Description, snapshot: Snapshot) -> RefusedError:
     """Return the error for a path pattern that yields no case; `key` is the pattern's field in dataset.json."""
     refused = invalid(
-        f'has a "{key}" that gives no case among {count_kinds(files)}',
+        f'has a "{key}" that gives no case among {count_kinds(snapshot.files)}',
         "write the whole path from the folder of "
         "dataset.json, with the same placeholders for what a scan and its mask have in common",
     )
-    images = image_files(files)
+    images = snapshot.images
     examples = dict.fromkeys(relative_path(description.folder, path) for path in images[:1] + images[-1:])
     return with_example(refused, f"such as {' and '.join(examples)}") if examples else refused
 
@@ -182,8 +189,8 @@ def _with_other_zeros(of_masks: Collection[_Key], of_scans: Collection[_Key]) ->
 
 
 def _in_same_split(
-    entries: list[Entry], mask: Path, paths: Mapping[Path, str], description: Description
-) -> list[Entry]:
+    entries: list[CaseFiles], mask: Path, paths: Mapping[Path, str], description: Description
+) -> list[CaseFiles]:
     """Narrow a mask's candidate scans to those whose path spells {split} as the mask's path does.
 
     This tells testA_1 from testB_1. If none does, all candidates are returned.
@@ -198,7 +205,7 @@ def _in_same_split(
     return [each for each in entries if own & spellings(each.scans[0][1], description.scan_paths)] or entries
 
 
-def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str]) -> Entry:
+def _only_owner(entries: Sequence[CaseFiles], mask: Path, paths: Mapping[Path, str]) -> CaseFiles:
     if len(entries) > 1:
         refused = invalid(
             'has a "maskPath" by which a mask belongs to several scans',
@@ -209,7 +216,7 @@ def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str])
     return entries[0]
 
 
-def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, str]) -> None:
+def _add_mask(entry: CaseFiles, mask: Path, reading: Values, paths: Mapping[Path, str]) -> None:
     """Add a mask to the files of one case, together with any patient, split or class that the mask's path names.
 
     `reading` holds the placeholders' values in that path. An error is raised if they contradict those of the case.

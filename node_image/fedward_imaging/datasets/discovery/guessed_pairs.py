@@ -9,14 +9,15 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 
 from fedward_imaging.datasets.case_table import Unused
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.description import CaseFiles, Description, invalid
 from fedward_imaging.datasets.discovery import rivals
-from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_notices, with_mask_files
+from fedward_imaging.datasets.discovery.case_list import stray_mask_notices
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan, without_object_masks
 from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
 from fedward_imaging.datasets.discovery.masks import is_label_file, is_modality
@@ -29,14 +30,15 @@ from fedward_imaging.datasets.discovery.unlabelled import (
     named_path,
     scan_files,
 )
-from fedward_imaging.datasets.files import image_files
+from fedward_imaging.datasets.path_patterns import CASE
 from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import folder_split
 from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
 from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, mentions, path_words, relative_path
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
-from fedward_protocol.findings import Code, finding_about
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.splits import Split
 
 _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
@@ -46,6 +48,20 @@ _Match = Callable[[Path, Sequence[Path], Sequence[Path]], Partners]
 
 
 @dataclass(frozen=True, slots=True)
+class Guess:
+    """A description that the hospital could have written, with the images that it leaves out.
+
+    Attributes:
+        unused, stray_masks: As in `CaseTable`.
+    """
+
+    description: Description
+    findings: tuple[SiteFinding, ...] = ()
+    unused: Mapping[Path, Unused] = field(default_factory=dict)
+    stray_masks: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class _Pairing:
     """One possible assignment of mask files to scans.
 
@@ -61,11 +77,11 @@ class _Pairing:
     def score(self) -> tuple[int, int]:
         return sum(len(found) == 1 for found in self.partners.values()), len(self.partners)
 
-    @property
+    @cached_property
     def links(self) -> list[Link]:
         return [(self.scans[index], mask) for mask, found in sorted(self.partners.items()) for index in found]
 
-    @property
+    @cached_property
     def drawn(self) -> dict[int, list[Path]]:
         """The mask files of each scan that has any, by the scan's index in `scans`."""
         drawn = defaultdict(list)
@@ -75,47 +91,53 @@ class _Pairing:
         return dict(drawn)
 
 
-def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
-    """Pair scans with masks by their file names, and return the resulting cases; None if no pair is found.
+def guess_pairs(snapshot: Snapshot) -> Guess | None:
+    """Pair scans with masks by their file names, and return a description that lists them; None if there is no pair.
 
     Raises:
         UndescribedError: the files can also be paired in another way, or the scans are of several modalities.
     """
-    images = without_object_masks(image_files(files))
+    root = snapshot.root
+    description = snapshot.description
+    images = without_object_masks(snapshot.images)
     pairing = _first_pairing(root, images, description)
     _refuse_task_numbers(images, pairing)
     pairing = pairing or _loose_pairing(root, images, description)
     if pairing is None:
         return None
-    suggestions = Suggestions(description, files)
+    suggestions = Suggestions(snapshot)
     pairing = _unrivalled(root, pairing, suggestions)
-    links = pairing.links
-    if not description.scan_names and (kinds := _modalities(root, links)):
+    if not description.scan_names and (kinds := _modalities(root, pairing.links)):
         cause = "the scans are named after several modalities, which must not be mixed as the cases of one channel"
         raise UndescribedError(cause, lambda: suggestions.for_scans(kinds))
+    return _as_guess(root, pairing, description)
+
+
+def _as_guess(root: Path, pairing: _Pairing, description: Description) -> Guess:
+    """List the scans that have a mask or should have one, and say why the other images are left out."""
     drawn = pairing.drawn
-    labelled = _beside_labelled(root, pairing.scans, drawn)
-    healthy = _healthy(root, pairing.scans, drawn) - labelled
+    chosen = set(drawn)
+    healthy: set[int] = set()
+    if len(drawn) < len(pairing.scans):
+        chosen = _beside_labelled(root, pairing.scans, drawn)
+        healthy = _healthy(root, pairing.scans, drawn) - chosen
     if description.missing_is_empty:
-        labelled |= healthy
-    cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
-    others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
-    tests = {
-        path: Unused.TEST
-        for scan in others
-        for path in scan.files
-        if folder_split(folders_of(root, path)) == Split.TEST
-    }
-    notices = finding_about(
-        [scan.name for scan in others if scan.files[0] not in tests],
+        chosen |= healthy
+    description = replace(description, channels=description.channels or dict(enumerate(pairing.channels)))
+    listed = [_files_of(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(chosen)]
+
+    others = [scan for index, scan in enumerate(pairing.scans) if index not in chosen]
+    tests = [path for scan in others for path in scan.files if folder_split(folders_of(root, path)) == Split.TEST]
+    unused = {path: Unused.NO_MASK for index in healthy - chosen for path in pairing.scans[index].files}
+    unused |= dict.fromkeys(tests, Unused.TEST)
+    findings = finding_about(
+        [scan.name for scan in others if unused.get(scan.files[0]) is not Unused.TEST],
         Code.FILES_UNUSED,
         "images have no mask, so they are left out",
         'If they are cases, name their masks after them, or give "scanPath" and "maskPath" in dataset.json.',
     )
     strays = tuple(relative_path(root, path) for path in pairing.masks if path not in pairing.partners)
-    notices += stray_mask_notices(strays)
-    unused = {path: Unused.NO_MASK for index in healthy - labelled for path in pairing.scans[index].files} | tests
-    return CaseList(tuple(cases), pairing.channels, notices=notices, unused=unused, stray_masks=strays)
+    return Guess(replace(description, listed=listed), findings + stray_mask_notices(strays), unused, strays)
 
 
 def pair_known_masks(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> list[Link]:
@@ -311,11 +333,26 @@ def _modalities(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
     return kinds if are_mixed else {}
 
 
-def _case(root: Path, scan: Case, masks: Sequence[Path], description: Description) -> Case:
+def _files_of(root: Path, scan: Case, masks: Sequence[Path], description: Description) -> CaseFiles:
+    """Return the entry of a description's list for a scan and its masks.
+
+    Raises:
+        RefusedError: the scan holds its channels in another order than the dataset's others.
+    """
+    scans = {}
+    for channel, volume in scan.images.items():
+        scans[volume.path] = channel if volume.channel is None else ""
+        if volume.channel is not None and description.channels.get(volume.channel) != channel:
+            raise invalid("numbers the channels differently in a sub-folder", "store all scans alike, and keep one")
     labelled = [
         (label, path)
         for label, texts in description.mask_names.items()
         for path in masks
         if any(mentions(root, path, text) for text in texts)
     ]
-    return with_mask_files(scan, labelled or [("", path) for path in masks])
+    return CaseFiles(
+        {CASE: scan.name},
+        [(channel, path) for path, channel in scans.items()],
+        labelled or [("", path) for path in masks],
+        has_surplus=scan.fault is not None,
+    )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -28,7 +27,7 @@ _UNUSED = (
 )
 
 
-def without_doubtful_health(root: Path, folder: CaseTable, files: Sequence[Path]) -> CaseTable:
+def without_doubtful_health(folder: CaseTable) -> CaseTable:
     """Mark the cases as unusable if none has a mask, and the dataset may hold masks that were not read.
 
     Raises:
@@ -43,7 +42,7 @@ def without_doubtful_health(root: Path, folder: CaseTable, files: Sequence[Path]
         return folder
     if folder.snapshot.unopened:
         fault = _UNOPENED
-    elif _has_unread_masks(root, folder, files):
+    elif _has_unread_masks(folder):
         fault = _UNUSED
     else:
         return folder
@@ -51,12 +50,12 @@ def without_doubtful_health(root: Path, folder: CaseTable, files: Sequence[Path]
     return replace(folder, cases=tuple(cases))
 
 
-def _has_unread_masks(root: Path, folder: CaseTable, files: Sequence[Path]) -> bool:
+def _has_unread_masks(folder: CaseTable) -> bool:
     scans = {path for case in folder.cases + folder.test_cases for path in case.files}
-    others = [path for path in files if path not in scans]
+    others = [path for path in folder.snapshot.files if path not in scans]
     if describe_annotations(others) or describe_unread(others):
         return True
-    return any(_may_be_mask(root, path) for path in others)
+    return any(_may_be_mask(folder.root, path) for path in others)
 
 
 def _may_be_mask(root: Path, path: Path) -> bool:

@@ -12,8 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.case_table import Unused
-from fedward_imaging.datasets.discovery.case_list import CaseList
+from fedward_imaging.datasets.case_table import CaseTable, Unused
 from fedward_imaging.datasets.discovery.mask_content import mask_kinds
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 
@@ -121,7 +120,7 @@ def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:
     return [path for path in images if path not in left_out]
 
 
-def without_other_masks(root: Path, found: CaseList) -> CaseList:
+def without_other_masks(root: Path, found: CaseTable) -> CaseTable:
     """Remove the cases whose supposed scan is really a mask.
 
     With the patterns {case}.png for scans and {case}_a.png for masks, a second mask 1_b.png is first taken for a scan.

@@ -19,6 +19,7 @@ from fedward_imaging.datasets.discovery.case_list import mask_files
 from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, GROUPS, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import split_within
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
 from fedward_imaging.datasets.words import folders_of
@@ -38,14 +39,13 @@ _NAMED_BY = {"scanPath": CHANNEL, "maskPath": LABEL}
 _MAX_PATTERNS = 6
 
 
-def checked_patterns(
-    base: Path, cases: Sequence[Case], files: Sequence[Path], *, joins_labels: bool = False
-) -> dict[str, Any]:
-    """Return the path patterns for dataset.json that describe `cases`, after checking them against `files`.
+def checked_patterns(snapshot: Snapshot, cases: Sequence[Case], *, joins_labels: bool = False) -> dict[str, Any]:
+    """Return the path patterns for dataset.json that describe `cases`, after checking them against the folder.
 
     The patterns may also match further scans that have no mask. The result is empty if no patterns fit.
     With `joins_labels`, the patterns of the labels form one list, so that all masks are read alike.
     """
+    base = snapshot.description.folder
     wanted = {frozenset(case.files) for case in cases}
     has_masks = any(case.label or case.masks for case in cases)
     for groups in _groupings(base, cases):
@@ -55,7 +55,7 @@ def checked_patterns(
             if _repeats_a_pattern(fields):
                 continue
             try:
-                found = described_cases(parse_description(base, fields), files).cases
+                found = described_cases(snapshot, parse_description(base, fields)).cases
             except RefusedError:
                 continue
             if wanted == {frozenset(case.files) for case in found if case.label or case.masks or not has_masks}:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable, Unused
 from fedward_imaging.datasets.cases import LISTED_FORMATS, TABLE_FORMAT
-from fedward_imaging.datasets.discovery.layouts import detect_layout
+from fedward_imaging.datasets.discovery.layouts import find_layout
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, without_numbered_masks
 from fedward_imaging.datasets.discovery.pairing import without_masks
 from fedward_imaging.datasets.discovery.pairs import declared_cases
@@ -46,14 +46,12 @@ def find_scans_of_any_layout(
         found = declared_cases(snapshot)
         masks = {path: Unused.MASK for case in found.cases for path in case.files}
         cases = tuple(replace(case, label=None, masks={}) for case in found.cases)
-        folder = replace(found.as_folder(TABLE_FORMAT, snapshot), cases=cases, unused={**found.unused, **masks})
+        folder = replace(found, format=TABLE_FORMAT, cases=cases, unused={**found.unused, **masks})
         return with_colours(folder), folder.channels
     # The layouts for segmentation name cases, channels and patients; their labels do not matter here.
     known = None
     with suppress(UnnamedMasksError):
-        known = detect_layout(
-            snapshot if "labels" in description.document else snapshot.assuming({"labels": {}}), layout
-        )
+        known = find_layout(snapshot if "labels" in description.document else snapshot.assuming({"labels": {}}), layout)
     if known and known.format not in LISTED_FORMATS and not any(case.label or case.masks for case in known.cases):
         known = None
     scans = [replace(case, label=None, masks={}) for case in known.cases if case.images] if known else []

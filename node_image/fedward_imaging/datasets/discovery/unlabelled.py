@@ -15,6 +15,7 @@ from fedward_imaging.datasets.common_grid import scans_with_common_grid
 from fedward_imaging.datasets.declared_files import read_own_description
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.discovery.case_list import surplus_fault
 from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
@@ -232,7 +233,7 @@ def _described_scans(
     """
     folder = description.folder
     numbering = dict(_described_numbering(descriptions, folder, list(map(plain_channel, channels))))
-    cases = described_cases(replace(description, channels=numbering), Snapshot.take(folder).files).cases
+    cases = described_cases(Snapshot.take(folder), replace(description, channels=numbering)).cases
     return [(folder / case.name, Case("", case.images, None)) for case in cases]
 
 
@@ -360,9 +361,7 @@ def _cases(
         return [(path, whole(path)) for _, path in parts]
     case = Case("", images, None)
     if has_other_numbers or sum(name in images for name, _ in named) > len(images):
-        detail = "a scan has more files than channels"
-        remedy = f"give one file for each of {', '.join(channels)}"
-        case = replace(case, fault=(Reason.CASE_UNREADABLE, detail, remedy))
+        case = replace(case, fault=surplus_fault(channels))
     # A lone file keeps its name, unless that is only the channel's.
     is_lone = len(parts) == 1 and needs_one_file and scan != parts[0][1].parent
     return [(parts[0][1] if is_lone else scan, case)]

@@ -16,6 +16,7 @@ from fedward_imaging.datasets.description import parse_description
 from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
 from fedward_imaging.datasets.files import names_by_path
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
+from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
 from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
 from fedward_imaging.datasets.splits.patients import group_cases, with_common_patients
@@ -136,9 +137,11 @@ def declare_pairs(folder: Path, cases: Sequence[Case]) -> dict[str, str]:
 
 def _are_guessed(folder: Path, cases: Sequence[Case]) -> bool:
     """Return whether the names of the files give these cases, including those that lack a mask."""
-    files = sorted(path for each in cases for path in each.files)
     try:
-        guessed = guess_pairs(folder, parse_description(folder, {}), files)
+        guess = guess_pairs(Snapshot(folder, sorted(path for each in cases for path in each.files)))
     except RefusedError:
         return False
-    return guessed is not None and {case.files for case in guessed.cases} == {case.files for case in cases}
+    if guess is None:
+        return False
+    guessed = {tuple(path for _, path in each.scans + each.masks) for each in guess.description.listed}
+    return guessed == {case.files for case in cases}

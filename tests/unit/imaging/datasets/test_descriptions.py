@@ -157,11 +157,10 @@ def test_the_offered_description_joins_a_mask_for_each_object(tmp_path):
 
 
 @pytest.mark.parametrize("header", ["image,mask,patient", "X-ray,Lung mask,patient"])
-def test_a_table_outranks_names_and_its_parts_keep_their_masks(tmp_path, header):
+def test_a_table_that_contradicts_the_names_is_offered_and_its_parts_keep_their_masks(tmp_path, header):
     root = lay_out(tmp_path / "all", "images/{n}.png", "masks/{n}.png")
     (root / "list.csv").write_text(header + "".join(f"\n{n}.png,masks\\{31 - n}.png,K{n // 2}" for n in NUMBERS))
-    if header.startswith("X-ray"):
-        declare(root, **printed_descriptions(root)[0])
+    declare(root, **printed_descriptions(root)[0])
     expected = {(f"images/{n}.png", f"masks/{31 - n}.png") for n in NUMBERS}
     assert (pairs_of(root), survey(root).patients) == (expected, 6)
     north, south = split_dataset(root, tmp_path / "out", sites=2).parts.values()
@@ -287,6 +286,7 @@ def test_a_mask_that_narrowly_misses_its_pattern_does_not_silently_make_a_scan_h
 def test_a_table_that_gives_two_cases_one_mask_gets_a_warning(tmp_path):
     lay_out(tmp_path, "x/{n}.png", "y/{n}.png")
     (tmp_path / "cases.csv").write_text("image,mask\n" + "".join(f"x/{n}.png,y/{min(n, 20)}.png\n" for n in NUMBERS))
+    declare(tmp_path, caseTable="cases.csv")
     assert warnings_of(tmp_path)["CasesRepeated"].cases == ("20", "21")
 
 

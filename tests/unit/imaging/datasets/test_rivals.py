@@ -76,9 +76,10 @@ def test_a_table_joins_the_masks_of_a_scan_only_if_it_is_declared(tmp_path):
     lay_out(tmp_path, "x/{n}.png", "y/{n}_liver.png|y/{n}_spleen.png")
     rows = "".join(f"x/{n}.png,y/{n}_{organ}.png,{organ}\n" for n in NUMBERS for organ in ("liver", "spleen"))
     (tmp_path / "cases.csv").write_text("image,mask,organ\n" + rows)
-    [joined] = [folder for meaning, folder in offers(tmp_path).items() if '"organ"' in meaning]
+    [joined] = offers(tmp_path).values()
     assert [each.hint for each in joined.notices] == ["organ"]
     (tmp_path / "cases.csv").write_text("image,mask,mask_label\n" + rows)
+    declare(tmp_path, caseTable="cases.csv")
     assert sizes_of(tmp_path) == {"liver": 40, "spleen": 40}
 
 
