@@ -153,7 +153,7 @@ def split_dataset(
         original = read_source(source, folder, classes)
         unlabelled = find_unlabelled_scans(source, checked)
         copied_tables = {*folder.case_tables, *(classes.tables if classes else ())}
-        scans = [*(replace(each.case, patient=each.patient) for each in dataset.declared()), *unlabelled]
+        scans = [*dataset.declared(), *unlabelled]
         tables, faults = find_scan_rows(folder.snapshot, scans, copied_tables)
     except RefusedError as refused:
         raise InputError(f"{source}: {explain(refused)}") from None
