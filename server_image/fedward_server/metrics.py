@@ -21,6 +21,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.known_metrics import direction_of
+from fedward_protocol.scores.presence import BY_PRESENCE, may_be_mixed, presence_names
 from fedward_protocol.scores.shown_metrics import IN_A_SCRAPE, most_important
 from fedward_server import events
 from fedward_server.connections import Connection, Connections
@@ -63,7 +64,7 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     ),
     "score_direction": ("1 if a higher score is better, -1 if a lower one is", ()),
     "metric_direction": (
-        "1 if a higher value of a metric is better, -1 if a lower one is; absent if unknown",
+        "1 if a higher value of a metric is better, -1 if a lower one is; absent if unknown, and for a mixed Dice",
         ("metric",),
     ),
     "site_connected": ("1 while the site attends, 0 while it does not", _SITE),
@@ -152,11 +153,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield "round_deadline_timestamp_seconds", (), counts_from + plan.rounds.deadline_s
     yield "updates_arrived", (), len(state.arrivals)
     yield "quorum", (), plan.rounds.quorum
-    for metric, value in state.scores.items():
-        yield "metric", (metric,), value
-        selects = metric == plan.evaluation.metric
-        if direction := plan.evaluation.direction if selects else direction_of(metric, plan.data.regions or ()):
-            yield "metric_direction", (metric,), -1 if direction == "minimize" else 1
+    yield from _score_samples(state)
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
     if state.best_score is not None:
         yield "best_score", (plan.evaluation.metric,), state.best_score
@@ -172,6 +169,19 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield from _site_samples(name, state)
     yield from _label_samples(state)
     yield from _update_samples(state)
+
+
+def _score_samples(state: JobState) -> Iterator[Sample]:
+    plan = state.plan
+    task = plan.model.built_in_task
+    has_mixed_scores = task and task.has_regions and presence_names(plan.data.region_names)
+    for metric, value in state.scores.items():
+        yield "metric", (metric,), value
+        if has_mixed_scores and may_be_mixed(metric, state.scores):
+            continue
+        selects = metric == plan.evaluation.metric
+        if direction := plan.evaluation.direction if selects else direction_of(metric, plan.data.regions or ()):
+            yield "metric_direction", (metric,), -1 if direction == "minimize" else 1
 
 
 def _model_samples(state: JobState) -> Iterator[Sample]:
@@ -221,7 +231,7 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
         yield "site_skipped_cases", (name,), site.cases.skipped
     if site.metrics:
         yield "site_metric_round", (name,), site.evaluated_round
-    exported = state.metric_names & site.metrics.keys()
+    exported = site.metrics.keys() & {*state.metric_names, *BY_PRESENCE}
     for metric in most_important(exported, state.plan.evaluation.metric, IN_A_SCRAPE // len(state.sites)):
         mean = site.metrics[metric]
         if mean.count:

@@ -11,7 +11,7 @@ from fedward_protocol.scores.estimates.roc import pooled_auc
 from fedward_protocol.scores.estimates.thresholds import choose_thresholds
 from fedward_protocol.scores.marked_sizes import choose_smallest_sizes
 from fedward_protocol.scores.overall import WITHHELD, mean_over_cases
-from fedward_protocol.scores.presence import is_healthy
+from fedward_protocol.scores.presence import BY_PRESENCE, is_healthy
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -37,7 +37,21 @@ def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, flo
             scores[name] = overall
         if len(means) > 1:
             scores.setdefault(name_of_mean(name), scores[name])
-    return scores
+    return scores | _pooled_by_presence(reports) if scores else {}
+
+
+def means_by_presence(report: Evaluated) -> dict[str, events.Mean]:
+    """Return a segmentation's Dice of the drawn regions and its false-positive rate, as sums over patients."""
+    sent = pb.Summaries.FromString(report.summaries).presence
+    return {name: events.Mean(sum=sent[name].sum, count=sent[name].patients) for name in BY_PRESENCE if name in sent}
+
+
+def _pooled_by_presence(reports: Sequence[Evaluated]) -> dict[str, float]:
+    by_site = [means_by_presence(report) for report in reports]
+    if any(has_score(report) and not means for report, means in zip(reports, by_site, strict=True)):
+        return {}
+    overall = {name: mean_over_cases(means[name] for means in by_site if name in means) for name in BY_PRESENCE}
+    return {name: value for name, value in overall.items() if value is not None}
 
 
 def has_score(report: Evaluated, metric: str = "") -> bool:

@@ -16,7 +16,7 @@ from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.compaction import tries_compaction
-from fedward_server.scores import Evaluated, combine, has_score, smallest_sizes, thresholds
+from fedward_server.scores import Evaluated, combine, has_score, means_by_presence, smallest_sizes, thresholds
 from fedward_server.screening import Conduct
 from fedward_server.selection import Attendance, Candidate, Selection
 from fedward_server.state import JobState, Masking, Part, Phase, Site, Step, TimedRound, TimedValidation
@@ -234,7 +234,8 @@ def _held_out(plan: Plan, summaries: Mapping[str, pb.Summaries]) -> dict[str, Ev
     """Return each site's Dice in an evaluation, if the job has an external site whose labels are judged by it."""
     if not plan.evaluation.external_sites:
         return {}
-    return {site: evidence_of_scores(Summaries.read(message).moments) for site, message in summaries.items()}
+    read = {site: Summaries.read(message) for site, message in summaries.items()}
+    return {site: evidence_of_scores(sums.moments, sums.presence) for site, sums in read.items()}
 
 
 def _close_round(state: JobState, event: events.RoundClosed) -> JobState:
@@ -451,7 +452,8 @@ def _take_report(state: JobState, name: str, report: Evaluated, model_round: int
         withheld_before = WITHHELD in state.sites[name].metrics
         if withholds != withheld_before:
             state = _restart_selection(state)
-        state = _with_site(state, name, replace(state.sites[name], metrics=report.metrics, evaluated_round=model_round))
+        metrics = {**means_by_presence(report), **report.metrics}
+        state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model_round))
     if has_score(report, state.plan.evaluation.metric):
         state = _with_site(state, name, replace(state.sites[name], scored_round=model_round))
     return state

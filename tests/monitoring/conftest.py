@@ -58,7 +58,9 @@ _GPU = pb.Throughput(
 
 
 def dice(*scores: float) -> list[dict[str, float]]:
-    return [{"dice": score, "dice_core": score / 2, "hd95": 10 * (1 - score)} for score in scores]
+    return [
+        {"dice": score, "dice_present": score, "dice_core": score / 2, "hd95": 10 * (1 - score)} for score in scores
+    ]
 
 
 def auc(*scores: float) -> list[dict[str, float]]:

@@ -105,7 +105,7 @@ def test_a_completed_job_shows_the_final_scores_of_its_journal_although_they_wer
     assert job["Best score"]["dice"] == pytest.approx(journal.best_score) == 0.85
     assert (job["Evaluated round"], job["Best round"]) == (journal.evaluated_round, journal.best.round) == (3, 2)
     assert job["Worst site"] == {"north": 0.5}
-    assert {"site": "north", "dice": 0.5, "dice_core": 0.25} in job["Score by site and class"]
+    assert {"site": "north", "dice": 0.5, "dice_present": 0.5, "dice_core": 0.25} in job["Score by site and class"]
     assert job["Refusals"] == job["Deadline in"] == "No data from an aggregator"
     assert history.open("job", moment, **BRAIN, metric="hd95")["Worst site"] == {"north": 5}, "lower is better"
 

@@ -47,7 +47,10 @@ def test_a_run_is_reported_with_its_own_figures(release, tmp_path):
         reported = figures(read_csv(out / "tables/scores.csv"))
         then = figures(stored.get("scores", ())) or {("validation", "", "dice", "", "mean"): stored["metrics"]["dice"]}
         assert {key: reported[key] for key in then} == pytest.approx(then)
-        assert len(result.subgroups) == len(stored.get("subgroups", ()))
+        assert figures(stored.get("subgroups", ())).items() <= figures(map(dict, result.subgroups)).items()
+        assert {each.subgroup for each in result.subgroups} == {
+            each["subgroup"] for each in stored.get("subgroups", ())
+        }
 
 
 @pytest.mark.parametrize("release", ["0.2.0", "0.5.0", "0.8.0", "0.12.0"])
@@ -68,6 +71,13 @@ def test_a_stored_test_can_still_be_sent_under_min_cases(release, tmp_path):
 def test_a_model_keeps_the_record_of_its_sites(release, tmp_path):
     sites = read_result(runs.restore("run", release, tmp_path)).model.sites
     assert (sites.trained, sites.missing, sites.scored) == (("north",), {}, ("north",))
+
+
+@pytest.mark.parametrize(("release", "name"), [("0.2.0", "mixed Dice"), ("0.9.0", "Dice"), ("0.12.0", "Dice")])
+def test_a_stored_dice_is_called_mixed_unless_its_counts_rule_out_false_positives(release, name, tmp_path):
+    out = runs.restore("run", release, tmp_path)
+    write_report(out)
+    assert texts(out)[0].split(maxsplit=1)[1].startswith(name)
 
 
 def test_the_baselines_of_a_run_are_reported(tmp_path):

@@ -209,7 +209,7 @@ class Run:
         released = sorted({each["site"] for each in scores} - {""})
         reported = []
         for score in scores:
-            if score["metric"] in ("auc", "dice") and score["statistic"] in _AVERAGES:
+            if score["metric"] in ("auc", "dice", "dice_present") and score["statistic"] in _AVERAGES:
                 sites = [site for site in released if site not in score["meanWithout"]]
                 reported.append((score, [score["site"]] if score["site"] else sites))
         return reported
@@ -217,10 +217,9 @@ class Run:
     def _score_faults(self):
         for score, sites in self._reported_scores():
             label = "" if self.study.classifies else score["label"]
-            if score["statistic"] == "mean of sites":
-                true = np.mean([self._true_score([site], label) for site in sites])
-            else:
-                true = self._true_score(sites, label)
+            is_mixed = score["metric"] != "dice_present"
+            groups = [[site] for site in sites] if score["statistic"] == "mean of sites" else [sites]
+            true = np.mean([self._true_score(group, label, counts_false_positives=is_mixed) for group in groups])
             if not abs(score["value"] - true) <= _ROUNDING + (score["binningError"] or 0):
                 name = f"{score['metric']} {score['label']}".strip()
                 yield f"The {name} of {sites} is reported as {score['value']:.3f}, but the model has {true:.3f}."
@@ -256,15 +255,21 @@ class Run:
 
     def headline_faults(self, printed):
         """Yield a fault if the terminal's last headline is not the overall score, which `faults` has verified."""
+        names = {score["metric"] for score in self._result["scores"] if self._is_overall(score)}
         metric = "auc" if self.study.classifies else "dice"
+        stored = "dice_present" if "dice_present" in names else metric
+        name = "mixed dice" if stored == "dice" and self.study.is_built_in else metric
         overall = []
         for score in self._result["scores"]:
-            if (score["split"], score["site"], score["metric"], score["label"]) == (self._split, "", metric, ""):
-                if score["statistic"] in _AVERAGES:
-                    overall.append(f"{score['value']:.3f}")
-        headlines = re.findall(rf"^{self._split} {metric} (\d\.\d+)", printed, re.MULTILINE | re.IGNORECASE)
+            if self._is_overall(score) and score["metric"] == stored:
+                overall.append(f"{score['value']:.3f}")
+        headlines = re.findall(rf"^{self._split} {name} (\d\.\d+)", printed, re.MULTILINE | re.IGNORECASE)
         if headlines[-1:] != overall:
             yield f"The terminal shows {headlines}, but the result has {overall}."
+
+    def _is_overall(self, score):
+        is_whole = (score["split"], score["site"], score["label"]) == (self._split, "", "")
+        return is_whole and score["statistic"] in _AVERAGES
 
     def row_faults(self, printed):
         """Yield a fault if this training's row in a comparison's table is not the score of its model."""

@@ -45,7 +45,7 @@ def train_a_test_patient_in_a_pool(folder):
 
 def print_another_score(folder):
     with (folder / "printed.txt").open("a") as file:
-        file.write("Test Dice 0.123\n")
+        file.write("Test Dice 0.123\nTest mixed Dice 0.123\n")
 
 
 @pytest.mark.parametrize(

@@ -199,6 +199,7 @@ def _write(folder: Folder, job: Manifest, state: State) -> Path:
         "attempt": status.get("attempt", 1),
         "conditions": conditions_of(job),
         "dataWarnings": status.get("dataWarnings"),
+        "choices": status.get("choices") or (),
         "reason": failed.get("reason"),
         "message": failed.get("message"),
         "image": job["spec"].get("image"),

@@ -12,7 +12,9 @@ from fedward_cli.folders.site_copy import SITE_MODEL, read_plan
 from fedward_cli.folders.stripping import disclosure_warning
 from fedward_protocol.classifier import show_target
 from fedward_protocol.kept_models import CASES, LABELS_PAGE, LOCAL, MODEL, SCORES, Receipt, Scores
+from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.presence import presence_names
 
 _SHOWN_METRICS = 4
 
@@ -28,7 +30,7 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
             f"warning: the model is not fitted to {receipt.site}, because the round that made it had no update from "
             "this site; check its scores here before you use it"
         )
-    yield from list(_scores(folder, plan.evaluation.metric)) or [f"{receipt.site} has no scores of this model"]
+    yield from list(_scores(folder, plan)) or [f"{receipt.site} has no scores of this model"]
     for target in plan.data.targets or ():
         yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"
     if CASES in receipt.files:
@@ -49,7 +51,11 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
         yield f"The job has its own code: load {folder / (SITE_MODEL if local else MODEL)} into its network."
 
 
-def _scores(folder: Path, metric: str) -> Iterator[str]:
+def _scores(folder: Path, plan: Plan) -> Iterator[str]:
+    metric = plan.evaluation.metric
+    task = plan.model.built_in_task
+    is_mixed = task and task.has_regions and presence_names(plan.data.region_names)
+    titles = {"dice": "mixed Dice (a false positive counts as 0)"} if is_mixed else {}
     try:
         splits = Scores.model_validate_json((folder / SCORES).read_bytes()).root
     except (FileNotFoundError, ValidationError):
@@ -58,5 +64,5 @@ def _scores(folder: Path, metric: str) -> Iterator[str]:
         names = [metric] if metric in scores else sorted(scores)[:_SHOWN_METRICS]
         if AUC in scores and AUC not in names:
             names.insert(0, AUC)
-        shown = (f"{name} {scores[name].mean:.4g} (n = {scores[name].count})" for name in names)
+        shown = (f"{titles.get(name, name)} {scores[name].mean:.4g} (n = {scores[name].count})" for name in names)
         yield f"on this site's {split} cases: {', '.join(shown)}"

@@ -52,7 +52,8 @@ def write_cluster_job(
     )
     started_at = conditions.read_time(status.get("startTime"))
     attempt = int(status.get("attempt") or 1)
-    return write_ended_job(folder, attempt, started_at, ending, history, model, status.get("image"))
+    lists_classes = all(choice["field"] != "data.targets" for choice in status.get("choices", ()))
+    return write_ended_job(folder, attempt, started_at, ending, history, model, status.get("image"), lists_classes)
 
 
 def _warning(code: str, sites: Iterable[str], count: int | None = None) -> Finding:

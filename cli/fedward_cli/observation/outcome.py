@@ -41,6 +41,7 @@ from fedward_cli.records import (
     Score,
     SiteResult,
 )
+from fedward_cli.records.class_orders import with_given_orders
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.overall_figures import has_overall_figure
@@ -373,6 +374,7 @@ def write_ended_job(
     observations: Iterable[pb.Observation],
     model: Path | None,
     image: str | None = None,
+    lists_classes: bool = True,
 ) -> Path:
     """Fill the folder of a job that has ended in a cluster like that of a local run, and return its report.
 
@@ -384,6 +386,7 @@ def write_ended_job(
         observations: The job's history, the status first.
         model: The final model, which is copied.
         image: The job's own trainer image, if it names one.
+        lists_classes: Whether the job has listed its classes itself, and not left them to `model.auto`.
 
     Raises:
         InputError: The plan is damaged.
@@ -409,6 +412,8 @@ def write_ended_job(
     result = result_of(Attempt(plan, attempt), history, started_at, ending, image)
     if model:
         result = with_delivered_file(result, folder, plan)
+    if lists_classes:
+        result = with_given_orders(result)
     write_result(folder.out, result.model_copy(update={"fetched": True}))
     return write_report(folder.out)
 

@@ -13,7 +13,7 @@ from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes, 
 from fedward_cli.records.files import LARGEST
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.overall_figures import has_overall_figure, has_overall_gain
-from fedward_cli.records.presence_scores import presence_scores
+from fedward_cli.records.presence_scores import presence_scores, sums_where_present
 from fedward_cli.records.result import Classification
 from fedward_cli.records.scores import (
     CALIBRATION_INTERCEPT,
@@ -26,6 +26,7 @@ from fedward_cli.records.scores import (
     Split,
 )
 from fedward_cli.records.site_evaluation import SiteEvaluation
+from fedward_cli.records.unmixed_scores import UnmixedScores
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores.clinical import OF_LESIONS, clinical_measure
 from fedward_protocol.scores.estimates import heterogeneity, noisy, roc
@@ -66,7 +67,8 @@ class CombinedEvaluation:
         for name, site in self._sites.items():
             found += self._scores(name, [site])
         by_presence = presence_scores(self._split, self._sites, self._regions)
-        return [*with_derived(found, self._decision_rule), *self._calibration_scores(), *by_presence]
+        found = [*with_derived(found, self._decision_rule), *self._calibration_scores(), *by_presence]
+        return [*found, *UnmixedScores(found, self._regions).scores()]
 
     def heterogeneity(self) -> list[Heterogeneity]:
         """Return how much each class's AUC, and each mean, differs between the sites."""
@@ -78,6 +80,8 @@ class CombinedEvaluation:
             moments = [part.summaries.moments.get(name, Moments()) for part in parts]
             if all(map(_is_usable, moments)) and self._is_comparable(name, parts):
                 found.setdefault(split_name(name, self._regions), heterogeneity.of_means(moments))
+        for metric, region, by_site in sums_where_present(self._sites, self._regions):
+            found[metric, region] = heterogeneity.of_means(filter(_is_usable, by_site))
         return [
             Heterogeneity(split=self._split, metric=metric, label=label, i_squared=each.i_squared, **asdict(each))
             for (metric, label), each in found.items()

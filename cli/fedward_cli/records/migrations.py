@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from fedward_cli.records.class_orders import with_own_class_orders
 from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY, confusions
 from fedward_cli.records.derived import with_derived
 from fedward_cli.records.result import Network, PrivacyLoss, Result, SiteResult
 from fedward_cli.records.rounds import read_closed, read_rounds
 from fedward_cli.records.scores import UNBOUNDED, Score
+from fedward_cli.records.unmixed_scores import UnmixedScores
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan.evaluation import ACCURACY
 
@@ -24,8 +26,20 @@ def migrated_result(result: Result, out: Path) -> Result:
     """Return a stored result with all that can be recovered from it, and from the other files in its folder `out`."""
     if result.scores and not result.has_derived_scores:
         result = result.model_copy(update={"scores": _corrected_scores(result), "has_derived_scores": True})
+    result = with_own_class_orders(_with_unmixed_scores(result), out)
     sites = tuple(_with_losses(site, result.network or Network()) for site in result.sites)
     return _with_model_sites(result.model_copy(update={"sites": sites}), out)
+
+
+def _with_unmixed_scores(result: Result) -> Result:
+    """Name the scores that cover only drawn regions. Releases before 0.13 did so only for the Dice of a screening."""
+    unmixed = UnmixedScores(result.scores, result.regions)
+    added = {
+        "scores": (*result.scores, *unmixed.scores()),
+        "subgroups": (*result.subgroups, *unmixed.renamed(result.subgroups)),
+        "heterogeneity": (*result.heterogeneity, *unmixed.renamed(result.heterogeneity)),
+    }
+    return result.model_copy(update=added)
 
 
 def _with_losses(site: SiteResult, network: Network) -> SiteResult:

@@ -1,11 +1,12 @@
-"""Give the Dice of the cases that have a region, and the false-positive rate of the others, for one split.
+"""Give the overlap and distances of the cases that have a region, and the false-positive rate of the others.
 
-A site without `minCases` sends the sums of both. Where those sums are missing, both are derived
-from the counts of the scores that it sends anyway. A figure that does not follow from these exactly is unknown.
+A site without `minCases` sends their sums. Where those sums are missing, the figures are derived from the counts of the
+scores that it sends anyway. A figure that does not follow from these exactly is unknown.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
@@ -21,10 +22,15 @@ from fedward_protocol.scores.presence import (
     BY_PRESENCE,
     DICE_PRESENT,
     FALSE_ALARMS,
+    GAIN,
+    WHERE_PRESENT,
     name_of,
     presence_names,
 )
 from fedward_protocol.scores.region_metrics import TOO_LARGE
+
+_MEASURE_OF = {DICE_PRESENT: "dice", FALSE_ALARMS: "dice"} | {name: measure for measure, name in WHERE_PRESENT.items()}
+"""For each of these scores, the mixed one that a site sends in any case."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,45 +54,114 @@ _Known = dict[str, _Sums]
 
 
 def presence_scores(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[Score]:
-    """Yield both scores for all sites together and for each one, wherever some case is known to lack the region."""
-    if not presence_names(regions):
-        return
-    for region in (ALL_REGIONS, *regions):
+    """Yield the scores that the sites' sums give, for all sites together and for each one."""
+    for region in (ALL_REGIONS, *regions) if presence_names(regions) else ():
         known = {name: _known_at(site, region, regions) for name, site in sites.items()}
-        if not any(_has_negatives(sites[name], own, region) for name, own in known.items()):
-            continue
-        for metric in BY_PRESENCE:
+        for metric in _MEASURE_OF:
             by_site = {name: own[metric] for name, own in known.items() if metric in own}
             unknown = tuple(name for name in sites if name not in by_site)
-            if _may_leave_out(unknown, sites, region, regions):
-                yield from _score(by_site.values(), split=split, metric=metric, label=region, mean_without=unknown)
+            if _may_leave_out(unknown, sites, name_of(_MEASURE_OF[metric], region), regions):
+                yield from _score(by_site.values(), metric, split=split, label=region, mean_without=unknown)
             for name, sums in by_site.items():
-                yield from _score([sums], split=split, site=name, metric=metric, label=region)
+                yield from _score([sums], metric, split=split, site=name, label=region)
+    yield from _gains(split, sites)
+
+
+def sums_where_present(
+    sites: Mapping[str, SiteEvaluation], regions: Sequence[str]
+) -> Iterator[tuple[str, str, list[Moments]]]:
+    """Yield each score of the drawn regions that can be compared between sites: its metric, region and sites' sums."""
+    if not presence_names(regions):
+        return
+    known = {
+        region: [_known_at(site, region, regions) for site in sites.values()] for region in (ALL_REGIONS, *regions)
+    }
+    of_sites = zip(*(known[region] for region in regions), strict=True)
+    drawn = {tuple(map(_has_positives, of_site)) for of_site in of_sites}
+    if sum(map(any, drawn)) > 1:
+        # Means over different regions differ even where the model is equally good.
+        del known[ALL_REGIONS]
+    for region, by_site in known.items():
+        for metric in WHERE_PRESENT.values():
+            yield metric, region, [own[metric].moments for own in by_site if metric in own]
+
+
+def _has_positives(known: _Known) -> bool:
+    return DICE_PRESENT in known and known[DICE_PRESENT].moments.cases > 0
+
+
+def has_no_false_positive(site: SiteEvaluation, regions: Sequence[str]) -> bool:
+    """Return whether a site's sums show that its mixed scores cover only drawn regions."""
+    if not presence_names(regions):
+        return False
+    scopes = (ALL_REGIONS,) if site.summaries.presence else regions
+    return all(_is_unmarked(site, region, _sent_or_derived(site, region, regions)) for region in scopes)
+
+
+def _gains(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[Score]:
+    for metric in BY_PRESENCE:
+        sent = {name: site.summaries.presence.get(GAIN + metric) for name, site in sites.items()}
+        by_site = {name: sums for name, sums in sent.items() if sums and sums.patients and sums.squares <= LARGEST}
+        lacking = tuple(name for name in sites if name not in by_site)
+        # Only a site with such sums shows that it lacks a gain because none of its cases is in the score's group.
+        is_whole = all(sites[name].summaries.presence or not sites[name].summaries.gains for name in lacking)
+        groups = {"": sum(by_site.values(), Moments())} if by_site and is_whole else {}
+        for site, sums in (groups | by_site).items():
+            fields = {"patients": sums.patients, "cases": sums.cases, **asdict(mean_interval(sums, (-1.0, 1.0)))}
+            without = () if site else tuple(name for name in lacking if not sites[name].summaries.presence)
+            yield Score(split=split, site=site, metric=metric, statistic="gain", mean_without=without, **fields)
 
 
 def _may_leave_out(
-    unknown: Sequence[str], sites: Mapping[str, SiteEvaluation], region: str, regions: Sequence[str]
+    unknown: Sequence[str], sites: Mapping[str, SiteEvaluation], mixed: str, regions: Sequence[str]
 ) -> bool:
     """Return whether a mean without these sites is unbiased, because only their labels or size have kept them out."""
     if not unknown:
         return True
     # A few false positives make a site withhold the counts that many, or none, would let leave.
-    dice = name_of("dice", region)
-    return not any(sites[name].has_mean(dice) for name in unknown) and has_overall_figure(dice, sites, regions)
-
-
-def _has_negatives(site: SiteEvaluation, known: _Known, region: str) -> bool:
-    if FALSE_ALARMS in known:
-        return known[FALSE_ALARMS].moments.cases > 0
-    dice = site.summaries.moments.get(name_of("dice", region))
-    return dice is not None and DICE_PRESENT in known and known[DICE_PRESENT].moments.cases < dice.cases
+    return not any(sites[name].has_score(mixed) for name in unknown) and has_overall_figure(mixed, sites, regions)
 
 
 def _known_at(site: SiteEvaluation, region: str, regions: Sequence[str]) -> _Known:
+    known = _sent_or_derived(site, region, regions)
+    is_unmarked = _is_unmarked(site, region, known)
+    for measure, metric in WHERE_PRESENT.items():
+        if metric in known:
+            continue
+        mixed = site.summaries.moments.get(name_of(measure, region))
+        if sent := site.summaries.presence.get(name_of(metric, region)):
+            known[metric] = _Sums(sent)
+        elif DICE_PRESENT in known and not known[DICE_PRESENT].moments.patients:
+            known[metric] = _Sums(Moments())
+        elif mixed and is_unmarked:
+            known[metric] = _Sums(mixed)
+        elif mixed and (remaining := _without_zeros(measure, mixed, site, region, known)):
+            known[metric] = _Sums(remaining)
+    return known
+
+
+def _sent_or_derived(site: SiteEvaluation, region: str, regions: Sequence[str]) -> _Known:
     sent = site.summaries.presence
     if not any(name_of(metric, region) in sent for metric in BY_PRESENCE):
         return _derived(site, region, regions)
     return {metric: _Sums(sent.get(name_of(metric, region), Moments())) for metric in BY_PRESENCE}
+
+
+def _is_unmarked(site: SiteEvaluation, region: str, known: _Known) -> bool:
+    if FALSE_ALARMS in known:
+        return not known[FALSE_ALARMS].moments.sum
+    return DICE_PRESENT in known and known[DICE_PRESENT].moments == site.summaries.moments.get(name_of("dice", region))
+
+
+def _without_zeros(measure: str, mixed: Moments, site: SiteEvaluation, region: str, known: _Known) -> Moments | None:
+    """Return the sums of a share without its false positives, which add 0 if each patient has one case."""
+    dice = site.summaries.moments.get(name_of("dice", region))
+    if measure == "hd95" or site.summaries.presence or DICE_PRESENT not in known or dice is None:
+        return None
+    cases = mixed.cases - (dice.cases - known[DICE_PRESENT].moments.cases)
+    if dice.cases != dice.patients or not _has_clinical_scores_of_all(site) or cases < max(mixed.sum, 1):
+        return None
+    return replace(mixed, patients=cases, cases=cases)
 
 
 def _derived(site: SiteEvaluation, region: str, regions: Sequence[str]) -> _Known:
@@ -145,7 +220,7 @@ def _first_group(site: SiteEvaluation, names: Sequence[str]) -> _Group | None:
     return None
 
 
-def _score(sites: Iterable[_Sums], **fields: Any) -> Iterator[Score]:
+def _score(sites: Iterable[_Sums], metric: str, **fields: Any) -> Iterator[Score]:
     """Yield the score of these sites together, unless it has no case, or would mix patients with cases."""
     parts = [part for part in sites if part.moments.patients]
     if not parts:
@@ -154,7 +229,8 @@ def _score(sites: Iterable[_Sums], **fields: Any) -> Iterator[Score]:
     if total.squares > LARGEST or total.cases >= 2**64:  # trainers choose their sums
         return
     if all(part.is_by_patient for part in parts):
-        yield Score(**fields, **asdict(mean_interval(total, (0.0, 1.0))), patients=total.patients, cases=total.cases)
+        estimate = mean_interval(total, (0.0, math.inf if _MEASURE_OF[metric] == "hd95" else 1.0))
+        yield Score(metric=metric, **fields, **asdict(estimate), patients=total.patients, cases=total.cases)
     elif total.patients == total.cases:
         # A patient's cases are alike, so an interval over cases would be too narrow.
-        yield Score(**fields, statistic="pooled", value=total.mean, cases=total.cases)
+        yield Score(metric=metric, **fields, statistic="pooled", value=total.mean, cases=total.cases)

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.records.files import Amount, AttemptNumber, Count, Duration, Moment, Number, Value
 from fedward_cli.records.metrics import Metrics
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, SubgroupScore
@@ -222,6 +223,8 @@ class Segmentation(TaskRecord):
     """By region, the marked size from which a scan is positive: in millilitres, or in 2D in the model's pixels."""
     given_sizes: tuple[str, ...] = Field((), exclude_if=lambda value: not value)
     """The regions whose smallest size the plan states, so that this job's validation cases did not choose it."""
+    resized_shape: tuple[Count, ...] | None = Field(None, exclude_if=lambda value: value is None)
+    """The size to which the model resizes 2D images."""
 
     def summary(self) -> str:
         return f"A {self.dimensions}D segmentation model for: {', '.join(self.regions)}."
@@ -261,6 +264,13 @@ class ClassifiedTarget(Record):
     """Of more than two classes, the factor on each one's probability in the decision; None if all count the same."""
     is_threshold_share: bool = Field(False, exclude_if=lambda value: not value)
     """Whether the threshold is the positive class's share of the cases, from `data.positiveShares`."""
+    is_order_given: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether the job itself is known to list the classes."""
+
+    @property
+    def has_positive_class(self) -> bool:
+        """Whether the job or the names decide which of two classes is positive, and not just the alphabet."""
+        return len(self.classes) == 2 and (self.is_order_given or not is_only_alphabetical(*self.classes))
 
     @property
     def choice(self) -> str:
@@ -299,6 +309,12 @@ class Classification(TaskRecord):
     @property
     def quoted_metric(self) -> str:
         return AUC
+
+    @property
+    def unordered_classes(self) -> tuple[str, ...] | None:
+        """The classes of a model that decides between just two, if neither is known to be the positive one."""
+        is_binary = [len(target.classes) for target in self.targets] == [2]
+        return self.targets[0].classes if is_binary and not self.targets[0].has_positive_class else None
 
     def thresholds(self) -> dict[str, float]:
         """Return the probability from which a class is predicted, by its name in the scores, if it has a threshold."""
@@ -435,6 +451,11 @@ class Result(Record):
     def regions(self) -> tuple[str, ...]:
         """The names of the structures that a built-in segmentation model predicts; empty for any other model."""
         return self.task_record.scored_regions if self.task_record else ()
+
+    @property
+    def predicted_labels(self) -> tuple[str, ...]:
+        """The regions or the scored classes of a built-in task's model."""
+        return tuple(self.decision_rule.labels) if self.decision_rule else self.regions
 
     @property
     def surface_tolerance(self) -> float | None:

@@ -8,7 +8,7 @@ from typing import ClassVar, Literal
 from fedward_cli.records.files import Amount, Count, Value
 from fedward_protocol.records import Record
 from fedward_protocol.scores.clinical import CLINICAL
-from fedward_protocol.scores.presence import BY_PRESENCE
+from fedward_protocol.scores.presence import BY_PRESENCE, WHERE_PRESENT
 
 Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")
@@ -69,7 +69,13 @@ class Score(Record):
 
 def with_clinical_scores_last(scores: Iterable[Score]) -> tuple[Score, ...]:
     """Order a segmentation's scores. Programs read them by position, so the rows of a later release come last."""
-    return tuple(sorted(scores, key=lambda score: (score.metric in BY_PRESENCE, score.metric in CLINICAL)))
+
+    def position(score: Score) -> tuple[bool, bool, bool]:
+        is_by_presence = score.metric in BY_PRESENCE and score.statistic != "gain"
+        is_later = not is_by_presence and score.metric in (*BY_PRESENCE, *WHERE_PRESENT.values())
+        return is_later, is_by_presence, score.metric in CLINICAL
+
+    return tuple(sorted(scores, key=position))
 
 
 class ScoreOfCases(Score):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from functools import reduce
 from operator import add
 from typing import Any
 
 from fedward_cli.records.overall_figures import may_select_subgroups
+from fedward_cli.records.presence_scores import has_no_false_positive
 from fedward_cli.records.scores import Split, SubgroupScore
 from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_protocol.classifier import scored_classes
@@ -18,6 +19,7 @@ from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.means import mean_interval
 from fedward_protocol.scores.estimates.noisy_sums import GROUP_ENTRIES, MEAN_ENTRIES
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums, auc_of_subgroup
+from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_ALARMS
 
 _TESTS: tuple[Split, ...] = ("test", "external")
 
@@ -44,13 +46,21 @@ def subgroup_scores(
                 selective.add(site)
             for sums in evaluation.summaries.subgroups:
                 released.setdefault((sums.column, sums.value, sums.name), {})[site] = sums
+        regions = plan.data.region_names
+        unmarked = {
+            site for site, evaluation in found.get(split, {}).items() if has_no_false_positive(evaluation, regions)
+        }
         for column, group in _groups(plan):
             for name in names:
                 by_site = released.get((column, group, name), {})
                 if selective - by_site.keys():
                     continue
                 label = name if len(classes) > 1 else ""
-                figures = _of_class(by_site, thresholds.get(name)) if classes else _of_metric(name, by_site)
+                if classes:
+                    figures = _of_class(by_site, thresholds.get(name))
+                else:
+                    drawn, absent = (released.get((column, group, metric), {}) for metric in BY_PRESENCE)
+                    figures = _of_segmentation(name, by_site, drawn, absent, unmarked)
                 for fields in figures:
                     yield SubgroupScore(split=split, column=column, subgroup=group, label=label, **fields)
 
@@ -71,6 +81,19 @@ def missing_subgroups(plan: Plan, scores: Sequence[SubgroupScore]) -> Iterator[s
 
 def _groups(plan: Plan) -> list[tuple[str, str]]:
     return [(column, group) for column, groups in sorted((plan.evaluation.subgroups or {}).items()) for group in groups]
+
+
+def _of_segmentation(name: str, mixed: _BySite, drawn: _BySite, absent: _BySite, unmarked: Collection[str]) -> _Figures:
+    """Yield a subgroup's Dice of the drawn regions and its false-positive rate, given the sites' sums of each.
+
+    The mixed Dice is given only if it is the same, or if a site has released nothing else.
+    """
+    unknown = mixed.keys() - drawn.keys() - absent.keys()
+    if unknown.issubset(unmarked):
+        yield from _of_metric(DICE_PRESENT, {**{site: mixed[site] for site in mixed if site in unknown}, **drawn})
+    if not unknown.issubset(unmarked) or not any(sums.moments and sums.moments.sum for sums in absent.values()):
+        yield from _of_metric(name, mixed)
+    yield from _of_metric(FALSE_ALARMS, absent)
 
 
 def _of_metric(name: str, by_site: _BySite) -> _Figures:

@@ -10,8 +10,9 @@ from collections.abc import Iterator, Sequence
 from fedward_cli.records import Result
 from fedward_cli.records.confusion import Confusion
 from fedward_cli.records.derived import WITHIN_SITES
+from fedward_cli.report.presence import stored_name
 from fedward_cli.report.scoreboard import SplitScores
-from fedward_cli.report.wording import number, plural
+from fedward_cli.report.wording import number, plural, unmixed
 from fedward_protocol.findings import Finding
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
@@ -31,8 +32,9 @@ def differences(split: SplitScores, result: Result) -> Iterator[str]:
         if not shared:
             return
         label = shared[0]
+    metric = unmixed(metric)
     scores = [score for site in split.sites if (score := split.compared(site, metric, label))]
-    if len(scores) < 2:
+    if len(scores) < 2 or not split.ranks(metric, label):
         return
     lowest, *_, highest = sorted(scores, key=lambda score: score.value)
     yield (
@@ -43,7 +45,7 @@ def differences(split: SplitScores, result: Result) -> Iterator[str]:
     found = [
         each
         for each in result.heterogeneity
-        if (each.split, each.metric) == (split.split, metric) and each.label in labels
+        if (each.split, each.metric) == (split.split, stored_name(metric, result)) and each.label in labels
     ]
     if small := sum(score.patients is not None and score.patients < FEWEST_PATIENTS for score in scores):
         # A stored result may have counted such sites too.

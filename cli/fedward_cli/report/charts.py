@@ -166,6 +166,8 @@ def forest(scores: Sequence[Score | None], reference: float | None = None) -> Fo
 
 def forest_of_sites(split: SplitScores) -> Forest | None:
     """Lay out a forest plot of each site's main score, with the score of all sites as the reference line."""
+    if not split.ranks(*split.main):
+        return None
     overall = split.compared("", *split.main)
     return forest([split.compared(site, *split.main) for site in split.sites], overall.value if overall else None)
 

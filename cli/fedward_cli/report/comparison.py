@@ -7,6 +7,7 @@ import json
 import textwrap
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,7 @@ from fedward_cli.runs import Run
 from fedward_protocol.files import write_file
 from fedward_protocol.plan.effects import SplitEffect, fields_where
 from fedward_protocol.scores.clinical import OF_LESIONS
+from fedward_protocol.text import listed
 
 _MAX_SETTING_LENGTH = 48
 _SPLIT_SEED = "data.splitSeed"
@@ -95,14 +97,29 @@ class RunComparison:
         """Return a table of the overall scores, with a column for each run and a row for each split and metric.
 
         Scores that were computed differently, such as a pooled AUC and a mean of AUCs, get separate rows.
+        Runs that differ in their labels get rows for each common label, instead of means over their own.
         """
         rows: dict[tuple[str, str], list[str]] = {}
         for split in SPLITS:
             for run, scores in self._having(split).items():
-                for score in scores.overall:
+                for score in self._comparable(scores):
                     row = rows.setdefault((self._term(split), _row_name(score, scores)), [UNKNOWN] * len(self.names))
                     row[run] = wording.figure(score)
         return Table(["split", "metric", *self.names], [[*key, *row] for key, row in rows.items()])
+
+    def _comparable(self, scores: SplitScores) -> list[Score]:
+        if self._common_labels is None:
+            return scores.overall
+        of_labels = (scores.get("", metric, label) for label in self._common_labels for metric in scores.metrics)
+        return list(filter(None, of_labels))
+
+    @cached_property
+    def _common_labels(self) -> list[str] | None:
+        """The regions or classes that all runs predict; None if the runs do not differ in these."""
+        predicted = [list(result.predicted_labels) for result in self.results if result.is_built_in]
+        if len(set(map(frozenset, predicted))) < 2:
+            return None
+        return [label for label in predicted[0] if all(label in labels for labels in predicted)]
 
     def facts(self) -> Table:
         """Return a table of each run's state, duration and cost, and of each evaluation's model and datasets."""
@@ -120,6 +137,9 @@ class RunComparison:
     def notes(self) -> Iterator[str]:
         """Yield the caveats for comparing the runs, such as different test patients, and each run's own findings."""
         is_paired = bool(self.paired())
+        if self._common_labels is not None:
+            common = listed(map(self.results[0].label_name, self._common_labels)) or "none"
+            yield f"The runs predict different labels, so they are compared only on the common ones: {common}."
         if self._why_not_joined:
             yield self._why_not_joined
         if self.folds:
@@ -185,7 +205,8 @@ class RunComparison:
         else:
             (out / "paired.csv").unlink(missing_ok=True)
             (out / "paired-decisions.csv").unlink(missing_ok=True)
-        details = [self._details(split) for split in SPLITS if self._having(split)]
+        labels = [""] if self._common_labels is None else self._common_labels
+        details = [self._details(split, label) for split in SPLITS if self._having(split) for label in labels]
         page = out / "comparison.html"
         write_file(page, render("comparison.html", comparison=self, details=details))
         return page
@@ -196,27 +217,32 @@ class RunComparison:
     def _term(self, split: Split) -> str:
         return " or ".join(sorted({scores.term for scores in self._having(split).values()}))
 
-    def _details(self, split: Split) -> dict[str, object]:
+    def _details(self, split: Split, label: str) -> dict[str, object]:
         """Return the tables and the forest plot that compare the runs on one split, overall, by site and by label.
 
-        They all show the first run's main metric.
+        They all show the first run's main metric, for `label` or else for all labels.
         """
         runs = {self.names[run]: scores for run, scores in self._having(split).items()}
-        metric = next(iter(runs.values())).main[0]
-        overall = {name: score for name, scores in runs.items() if (score := scores.get("", metric))}
-        by_run = [[name, wording.figure(score), wording.basis(score)] for name, score in overall.items()]
+        first = next(iter(runs.values()))
+        metric = wording.unmixed(first.main[0])
+        mixed = wording.MIXED.get(metric, "")
+        if any(scores.get("", mixed, label) for scores in runs.values()):
+            metric = mixed  # every run has this one
+        overall = {name: score for name, scores in runs.items() if (score := scores.find("", metric, label))}
+        by_run = [[name, wording.figure(score), runs[name].basis(score)] for name, score in overall.items()]
         sites = dict.fromkeys(site for scores in runs.values() for site in scores.sites)
-        labels = dict.fromkeys(label for scores in runs.values() for label in scores.labels)
+        labels = () if label else dict.fromkeys(name for scores in runs.values() for name in scores.labels)
 
-        def row(site: str, label: str) -> list[str]:
-            return [site or label, *(wording.figure(scores.get(site, metric, label)) for scores in runs.values())]
+        def figures(site: str, name: str) -> list[str]:
+            return [wording.figure(scores.find(site, metric, name)) for scores in runs.values()]
 
+        of_label = f" of {first.label_name(label)}" if label else ""
         return {
-            "title": f"{self._term(split).capitalize()}: {wording.title(metric)}",
+            "title": f"{self._term(split).capitalize()}: {wording.title(metric)}{of_label}",
             "by_run": Table(["run", "value", "basis"], by_run),
             "forest": charts.forest(list(overall.values())),
-            "by_site": Table(["site", *runs], [row(site, "") for site in sites]),
-            "by_label": Table(["label", *runs], [row("", label) for label in labels]),
+            "by_site": Table(["site", *runs], [[site, *figures(site, label)] for site in sites]),
+            "by_label": Table(["label", *runs], [[name, *figures("", name)] for name in labels]),
         }
 
 
@@ -268,7 +294,7 @@ def short_names(paths: Sequence[Path]) -> list[str]:
 
 
 def _row_name(score: Score, split: SplitScores) -> str:
-    name = split.name(score.metric)
+    name = split.name(score.metric, score.label)
     if score.metric in split.clinical and score.metric in OF_LESIONS and score.lesion_definition is None:
         name += ", as defined in version 0.9"
     is_unmarked = score.statistic.startswith("mean of") and not score.metric.endswith(OF_SITES)

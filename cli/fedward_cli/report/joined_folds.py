@@ -69,8 +69,8 @@ class JoinedFolds:
                 continue
             for run in self._partition.runs:
                 rows.append((f"{board.name(metric)} in fold {run.fold.number}", _test_score(run, metric)))
-            if board.shows_sites:
-                rows += [(f"{board.name(metric)} at {site}", board.get(site, metric)) for site in board.sites]
+            for name, _ in board.site_columns if board.shows_sites else ():
+                rows += [(f"{board.name(name)} at {site}", board.get(site, name)) for site in board.sites]
             if len(board.labels) > 1:
                 rows += [(board.name(metric, label), board.get("", metric, label)) for label in board.labels]
         cells = [_row(name, score) for name, score in rows if score]
@@ -148,7 +148,10 @@ class JoinedFolds:
 
 
 def _test_score(run: FoldRun, metric: str) -> Score | None:
-    return next((split.get("", metric) for split in scoreboard(run.result) if split.split == "test"), None)
+    for split in scoreboard(run.result):
+        if split.split == "test":
+            return split.find("", metric)
+    return None
 
 
 def _row(name: str, score: Score) -> list[str]:

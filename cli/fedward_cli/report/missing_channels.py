@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.records import Result, RoundRecord
 from fedward_cli.report.scoreboard import SplitScores
+from fedward_cli.report.wording import MIXED, curve_metric, title
 from fedward_protocol.scores.region_metrics import without_channel
 
 
@@ -21,10 +22,15 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
     yield "This model accepts a scan that lacks a channel."
     sentences = []
     for split in board:
-        metrics = {name: score.value for name in names if (score := split.get("", name))}
-        if scores := _scores(metrics, channels):
+        metrics = {name: score.value for name in names if (score := split.mixed("", name))}
+        is_unmixed = (shown := split.get("", "dice")) and shown.value == metrics.get("dice")
+        if scores := _scores(metrics, channels, "dice" if is_unmixed else MIXED["dice"]):
             sentences.append(f"On the {split.term} patients, {scores}.")
-    if not sentences and records and (scores := _scores(_last_means(records, names), channels)):
+    if (
+        not sentences
+        and records
+        and (scores := _scores(_last_means(records, names), channels, curve_metric("dice", result)))
+    ):
         sentences.append(f"On the validation cases, {scores}.")
         sentences.append("These scores are from the last checkpoint, which may differ from the final model.")
     if not sentences:
@@ -50,9 +56,9 @@ def _last_means(records: Sequence[RoundRecord], names: Sequence[str]) -> dict[st
     return pooled
 
 
-def _scores(metrics: Mapping[str, float], channels: Sequence[str]) -> str:
-    known = [name for name in channels if without_channel(name, channels) in metrics]
+def _scores(metrics: Mapping[str, float], channels: Sequence[str], name: str) -> str:
+    known = [channel for channel in channels if without_channel(channel, channels) in metrics]
     if "dice" not in metrics or not known:
         return ""
-    without = ", ".join(f"{metrics[without_channel(name, channels)]:.3f} without {name}" for name in known)
-    return f"the Dice is {metrics['dice']:.3f} with all available channels, {without}"
+    without = ", ".join(f"{metrics[without_channel(channel, channels)]:.3f} without {channel}" for channel in known)
+    return f"the {title(name)} is {metrics['dice']:.3f} with all available channels, {without}"

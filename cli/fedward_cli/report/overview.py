@@ -15,7 +15,7 @@ STEPS_ALONE = "Alone, each site took as many steps as in the federation; more co
 def scale(score: Score, result: Result) -> str:
     """Return a sentence that helps to read a score, such as "Higher is better."; empty if its direction is unknown."""
     direction = result.direction_of(score.metric)
-    known = known_metric(score.metric)
+    known = known_metric(wording.unmixed(score.metric))
     if direction and known and known.limits and result.is_built_in:  # a program may report per cent
         return f"A perfect model scores {known.limits[direction > 0]:g}."
     return {1: "Higher is better.", -1: "Lower is better."}.get(direction, "")
@@ -24,13 +24,14 @@ def scale(score: Score, result: Result) -> str:
 def by_hospital(split: SplitScores) -> Table:
     """Return a row for each site: its main score, and the difference from the model that it trained alone."""
     gains = _gains_by_site(split)
+    columns = split.site_columns or [split.main]
     rows = []
     for site in split.sites:
-        score = split.compared(site, *split.main)
-        difference = wording.figure(gains.get(site))
-        rows.append([site, wording.size(score) if score else UNKNOWN, _value(score), difference])
-    title = split.compared_name(*split.main) if split.shared_classes else split.title(split.main[0])
-    return Table(["site", "scored on", title, "vs. alone"], rows).without_empty_columns()
+        scores = [split.compared(site, *column) for column in columns]
+        size = next((wording.size(score) for score in scores if score), UNKNOWN)
+        rows.append([site, size, *map(_value, scores), wording.figure(gains.get(site))])
+    titles = [split.compared_name(*column) if split.shared_classes else split.title(column[0]) for column in columns]
+    return Table(["site", "scored on", *titles, "vs. alone"], rows).without_empty_columns()
 
 
 def footnote(split: SplitScores) -> str:
@@ -66,7 +67,10 @@ def gain(split: SplitScores) -> str:
         return ""
     where = f" at {overall.site}" if overall.site else ""
     difference = f"{split.name(overall.metric, overall.label)} {wording.figure(overall)}"
-    return f"Compared with training alone{where}, the federated result is {split.verdict(overall)}: {difference}."
+    text = f"Compared with training alone{where}, the federated result is {split.verdict(overall)}: {difference}."
+    if rate := split.false_positive_gain(overall):
+        text += f" Its {split.name(rate.metric)} is {split.verdict(rate)}: {wording.figure(rate)}."
+    return text
 
 
 def _gains_by_site(split: SplitScores) -> dict[str, Score]:

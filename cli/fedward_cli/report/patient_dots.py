@@ -18,6 +18,14 @@ from fedward_cli.records import SPLITS, Split
 from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.wording import split_term
 from fedward_cli.runs import Run
+from fedward_protocol.scores.presence import (
+    ALL_REGIONS,
+    has_single_regions,
+    labels_in_scope,
+    mean_where_present,
+    presence_names,
+)
+from fedward_protocol.scores.region_metrics import TOO_LARGE
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +55,12 @@ def patient_strips(run: Run) -> list[Strip]:
     groups: dict[tuple[Split, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     for case in cases:
         dice = case.values.get("dice", math.nan)
+        if presence_names(result.regions) and case.drawn:
+            is_by_region = has_single_regions(case.values, result.regions)
+            labels = labels_in_scope(case.drawn, ALL_REGIONS, is_by_region=is_by_region)
+            dice = mean_where_present("dice", labels, case.values)
+        elif not result.is_brats and math.isnan(case.values.get(TOO_LARGE, 0)):
+            continue  # a run that has not recorded the drawn regions has this score just for the cases with one
         if not math.isnan(dice):
             groups[case.split, case.site][case.patient].append(dice)
 

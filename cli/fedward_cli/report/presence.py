@@ -1,26 +1,51 @@
-"""Name and describe the scores that a segmentation has apart for the cases with and without a structure."""
+"""Show a segmentation's overlap and distances for the regions that the ground truth has, and name the mixed ones.
+
+A run stores the first as `dice_present` and so on, and those that include false positives as `dice`. Readers take
+"Dice" for the first, so the report calls them `dice` and `mixed_dice`.
+"""
 
 from __future__ import annotations
 
+from typing import TypeVar
+
 from fedward_cli.records import Result, Score
 from fedward_cli.report import wording
-from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS
+from fedward_protocol.scores.presence import FALSE_ALARMS, WHERE_PRESENT, presence_names
 
-TITLES = {DICE_PRESENT: "Dice where present", FALSE_ALARMS: "false-positive rate"}
-MIXED_DICE = "This Dice counts each false positive as 0, so it mixes them with misses."
+_Score = TypeVar("_Score", bound=Score)
+
+MIXED_DICE = (
+    "The mixed Dice counts each false positive as 0, so it depends on the share of healthy patients, and cannot rank "
+    "hospitals or subgroups."
+)
+_SHOWN_NAMES = wording.MIXED | {stored: measure for measure, stored in WHERE_PRESENT.items()}
+
+
+def as_shown(score: _Score, result: Result) -> _Score:
+    """Return a stored score under the report's name for its metric."""
+    if presence_names(result.regions) and score.metric in _SHOWN_NAMES:
+        return score.model_copy(update={"metric": _SHOWN_NAMES[score.metric]})
+    return score
+
+
+def stored_name(metric: str, result: Result) -> str:
+    """Return the name under which a run stores a metric of the report."""
+    if not presence_names(result.regions):
+        return metric
+    return WHERE_PRESENT.get(metric, wording.unmixed(metric))
 
 
 def basis(score: Score, result: Result) -> str:
-    """Return whom one of the two scores covers, such as "30 of 44 patients without lesion were marked"."""
+    """Return whom a score covers, such as "30 of 44 patients without lesion marked"."""
     region = score.label or (result.regions[0] if len(result.regions) == 1 else "")
     structure = result.label_name(region) if region else "a structure"
-    group = f"{'with' if score.metric == DICE_PRESENT else 'without'} {structure}"
+    group = f"{'without' if score.metric == FALSE_ALARMS else 'with'} {structure}"
     if score.patients and score.patients != score.cases:
         # A patient can have cases of both kinds.
         averaged = f"over {wording.size(score)}" if score.counted == "patient" else "by patient"
         text = f"{wording.plural(score.cases or 0, 'case')} {group}, averaged {averaged}"
-    elif score.metric == DICE_PRESENT:
-        text = f"mean of {wording.size(score)} {group}"
-    else:
+    elif score.metric == FALSE_ALARMS:
         text = f"{round(score.value * (score.cases or 0)):,} of {wording.size(score)} {group} marked"
+    else:
+        text = f"mean of {wording.size(score)} {group}"
     return f"{text}; not at {', '.join(score.mean_without)}" if score.mean_without else text

@@ -152,12 +152,17 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
 
 def _missing_clinical_scores(board: list[SplitScores], result: Result) -> Iterator[str]:
     tests = [split for split in board if split.split != "validation"]
+    if result.regions and any(split.lacks_hd95 for split in board):
+        yield (
+            "An overall HD95 is left out, because the sites measured in different units, or because a site's mean "
+            "includes the penalties for false positives."
+        )
     if result.regions and any(score.error_bound for score in result.scores):
         yield (
             f"A value marked {wording.APPROXIMATELY} includes a rounded sum, because a site's exact sum would "
             "describe fewer patients than its minCases. It has no CI; tables/scores.csv gives its error bound."
         )
-    if result.regions and not all(split.get("", metric) for split in tests for metric in CLINICAL):
+    if result.regions and not all(split.mixed("", metric) for split in tests for metric in CLINICAL):
         yield (
             "Sensitivity, precision, volume error or a lesion-wise score is missing. These need fully annotated "
             "masks, and runs before version 0.9 lack them. A site may also withhold them because of noise, minCases or "

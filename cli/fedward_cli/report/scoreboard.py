@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Collection
 from functools import cached_property
 
@@ -13,20 +14,21 @@ from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, ScoreOfCases, ScoreOfPatients
 from fedward_cli.report import presence, wording
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.report.wording import figure, title
+from fedward_cli.report.wording import MIXED, figure, title, unmixed
 from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.clinical import CLINICAL, FALSE_LESIONS
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality, split_name
-from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_ALARMS
+from fedward_protocol.scores.presence import FALSE_ALARMS
 from fedward_protocol.scores.region_metrics import MEASURES, auxiliary_among
 
 ALL_SITES = "all sites"
 OF_PATIENTS = "metric, averaged within each patient"
-_MAX_COLUMNS = 3
+_MORE_COLUMNS = 2
 _MAX_SITE_COLUMNS = 4
+_DISTANCES = ("hd95", "surface_dice")
 _CALIBRATION = (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE)
 
 
@@ -35,9 +37,8 @@ class SplitScores:
 
     Attributes:
         term: The split's name for a reader, such as "held-out test".
-        metrics: The metrics' names as sites report them, the most relevant first.
+        metrics: The metrics' names, the most relevant first. `presence` explains those of a segmentation.
         clinical: The clinical scores of a built-in segmentation, which are the last of `metrics`.
-        by_presence: Its scores of the cases with and without a structure, which follow the first of `metrics`.
         main: The (metric, label) that the report leads with, or the most relevant metric if this split lacks that one.
         matrices: A classifier's confusion matrices, by site and label.
     """
@@ -48,40 +49,78 @@ class SplitScores:
         self.meaning = wording.meaning(split, result)
         self.case_noun = result.case_noun
         self._result = result
-        self._scores = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
-        self._gains = [each for each in scores if each.statistic == "gain"]
+        scores = [presence.as_shown(score, result) for score in scores]
+        self._all = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
+        self.sites = list(dict.fromkeys(site for site, _, _ in self._all if site))
+        self._scores = {key: score for key, score in self._all.items() if self._is_shown(score)}
+        self._gains = _without_second_names([each for each in scores if each.statistic == "gain"])
         self.matrices = {(site, label): each for (_, site, label), each in confusions(scores).items()}
-        self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.main_metric, result.regions)
+        if self.get("", *chosen) is None and self.get("", MIXED.get(chosen[0], ""), chosen[1]):
+            chosen = (MIXED[chosen[0]], chosen[1])
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
         shown = reported.difference(auxiliary_among(reported) if result.regions else _CALIBRATION if result.roc else ())
-        if result.regions and split != "validation" and self.is_healthy(""):
-            # Every other score would only restate the false positives, as a Dice of 0 or as the largest distance.
+        if result.regions and self.is_healthy(""):
             shown &= {FALSE_ALARMS, FALSE_LESIONS}
             chosen = (FALSE_ALARMS, "")
-        self.clinical = [metric for metric in CLINICAL if result.regions and metric in shown]
-        self.by_presence = [metric for metric in BY_PRESENCE if result.regions and metric in shown]
-        others = by_relevance((shown or reported).difference(self.clinical, self.by_presence), chosen[0])
-        self.metrics = [*others[:1], *self.by_presence, *others[1:], *self.clinical]
+        clinical = (name for metric in CLINICAL for name in (metric, MIXED.get(metric, "")))
+        self.clinical = [metric for metric in clinical if result.regions and metric in shown]
+        self.metrics = [*by_relevance((shown or reported).difference(self.clinical), chosen[0]), *self.clinical]
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
+
+    def _is_shown(self, score: Score) -> bool:
+        """Return False for a segmentation's score that would mislead. `tables/scores.csv` still has it."""
+        if not self._result.regions:
+            return True
+        measure = unmixed(score.metric)
+        if measure in _DISTANCES and not score.site and wording.has_several_units(self._result):
+            return False
+        if measure == score.metric:
+            return True
+        if (score.site, measure, score.label) in self._all or self.is_healthy(score.site, score.label):
+            return False
+        # The penalties of false positives would make up most of a distance.
+        return measure != "hd95" or not self._has_false_positives
+
+    @cached_property
+    def _has_false_positives(self) -> bool:
+        return any(score.value for score in self._all.values() if score.metric == FALSE_ALARMS)
 
     def get(self, site: str, metric: str, label: str = "") -> Score | None:
         """Return a site's score, or the score of all sites together if `site` is empty; None if there is none."""
         return self._scores.get((site, metric, label)) or self._scores.get((site, name_of_mean(metric), label))
 
+    def find(self, site: str, metric: str, label: str = "") -> Score | None:
+        """Return a score as `get` does, even if this split's own tables leave it out."""
+        return self._all.get((site, metric, label)) or self.get(site, metric, label)
+
+    def mixed(self, site: str, metric: str, label: str = "") -> Score | None:
+        """Return a score with the false positives in it, as the sites send it, even if no table shows it."""
+        return self.find(site, MIXED.get(metric, ""), label) or self.find(site, metric, label)
+
     def is_healthy(self, site: str, label: str = "") -> bool:
         """Return whether no case of a site, or of all sites, has a segmentation's region, or any of its regions."""
-        if self.get(site, FALSE_ALARMS, label) is None:
+        if (site, FALSE_ALARMS, label) not in self._all:
             return False
-        if any(self.get(name, DICE_PRESENT, label) for name in ([site] if site else self.sites)):
+        if any((name, "dice", label) in self._all for name in ([site] if site else self.sites)):
             return False
-        dice = self.get(site, "dice", label)
+        dice = self._all.get((site, MIXED["dice"], label))
         return dice is None or dice.value == 0
 
     def basis(self, score: Score) -> str:
         """Return a phrase on whom a score covers, and how it was combined over the sites."""
-        return presence.basis(score, self._result) if score.metric in self.by_presence else wording.basis(score)
+        has_healthy = bool(self._result.regions) and ("", FALSE_ALARMS, score.label) in self._all
+        is_exact_mean = score.metric in MEASURES and score.statistic == "mean" and score.patients
+        if has_healthy and (score.metric == FALSE_ALARMS or is_exact_mean):
+            return presence.basis(score, self._result)
+        return wording.basis(score)
+
+    def cell(self, score: Score | None) -> str:
+        """Return a score for a table. A false-positive rate states its own size, because it covers other cases."""
+        if score and self._result.regions and score.metric == FALSE_ALARMS:
+            return f"{figure(score)}, {wording.size(score)}"
+        return figure(score)
 
     @property
     def may_withhold(self) -> bool:
@@ -89,10 +128,33 @@ class SplitScores:
         return any(site.may_withhold for site in self._result.sites if site.name in self.sites)
 
     @property
-    def presence_note(self) -> str:
-        """A sentence that explains the main Dice if false positives have lowered it."""
-        rate = self.get("", FALSE_ALARMS, self.main[1])
-        return presence.MIXED_DICE if self._result.regions and self.main[0] == "dice" and rate and rate.value else ""
+    def mixed_note(self) -> str:
+        """A sentence that explains the mixed Dice, if the split has no other one for some site or label."""
+        return presence.MIXED_DICE if self._result.regions and MIXED["dice"] in self.metrics else ""
+
+    @property
+    def lacks_hd95(self) -> bool:
+        """Whether the sites have sent an HD95 of which no overall figure can be shown."""
+        is_shown = self.get("", "hd95") or self.get("", MIXED["hd95"])
+        return self.mixed("", "hd95") is not None and not is_shown and not self.is_healthy("")
+
+    def ranks(self, metric: str, label: str) -> bool:
+        """Return whether the sites' scores can be compared. A mixed one depends on the share of healthy patients."""
+        if not self._result.regions:
+            return True
+        measure = unmixed(metric)
+        if measure in _DISTANCES and wording.has_several_units(self._result):
+            return False
+        return not any(self.get(site, MIXED.get(measure, ""), label) for site in self.sites)
+
+    @property
+    def site_columns(self) -> list[tuple[str, str]]:
+        """The (metric, label) that even the shortest table of sites shows: the main score in each of its forms."""
+        metric, label = self.main
+        if not self._result.regions:
+            return [self.main]
+        names = dict.fromkeys([unmixed(metric), MIXED.get(unmixed(metric), metric), FALSE_ALARMS])
+        return [(name, label) for name in names if any(self.get(site, name, label) for site in self.sites)]
 
     @property
     def overall(self) -> list[Score]:
@@ -128,6 +190,8 @@ class SplitScores:
         selected = wording.number(self._result.score, shown)
         if selected == _value(shown):
             return ""
+        if (curves := wording.curve_metric(unmixed(shown.metric), self._result)) != shown.metric:
+            return f"The learning curves and checkpoint selection use the {self.name(curves, shown.label)}: {selected}."
         unit = "site" if shown.statistic == "mean of sites" else "patient"
         return (
             f"The learning curves and checkpoint selection average over cases, which gives {self.name(*self.main)} "
@@ -136,8 +200,6 @@ class SplitScores:
 
     def compared(self, site: str, metric: str, label: str = "") -> Score | None:
         """Return a score as `get` does, but a mean of classes only over `shared_classes`, so that sites compare."""
-        if self._result.regions and metric in MEASURES and self.is_healthy(site, label) and not self.is_healthy(""):
-            return None  # only its false positives have such a score, which is always the worst possible
         score = self.get(site, metric, label)
         if score is None or score.statistic != "mean of classes" or not self.shared_classes:
             return score
@@ -175,14 +237,15 @@ class SplitScores:
         return any(self.get(site, AUC, label) for site in self.sites)
 
     def worst(self, metric: str, label: str = "") -> Score | None:
-        """Return the worst of the sites' scores; None with fewer than two, or if the metric's direction is unknown."""
+        """Return the worst of the sites' scores; None with fewer than two, or if they cannot be ranked."""
         scores = [score for site in self.sites if (score := self.compared(site, metric, label))]
         direction = self._result.direction_of(metric)
-        return min(scores, key=lambda score: direction * score.value) if direction and len(scores) > 1 else None
+        is_ranked = direction and len(scores) > 1 and self.ranks(metric, label)
+        return min(scores, key=lambda score: direction * score.value) if is_ranked else None
 
     def title(self, metric: str) -> str:
         """Return a metric's name for people."""
-        return presence.TITLES[metric] if metric in self.by_presence else title(metric)
+        return wording.title_in(metric, self._result)
 
     def name(self, metric: str, label: str = "") -> str:
         """Return a metric's name for people, with its unit."""
@@ -212,14 +275,14 @@ class SplitScores:
     def by_site(self) -> Table:
         """Return a table with a row for each site, and a column for each of the most relevant metrics."""
         of_sites = [metric for metric in self.metrics if any(self.get(site, metric) for site in self.sites)]
-        of_sites = [metric for metric in of_sites if metric not in self.by_presence]
         of_sites = [metric for metric in of_sites if self.is_apart(metric) == self.is_apart(self.main[0])]
-        columns = list(dict.fromkeys([self.main, *((metric, "") for metric in of_sites)]))[:_MAX_COLUMNS]
+        first = self.site_columns or [self.main]
+        columns = list(dict.fromkeys([*first, *((metric, "") for metric in of_sites)]))[: len(first) + _MORE_COLUMNS]
         rows = []
         for site in self.sites:
             scores = [self.compared(site, *column) for column in columns]
             size = next((wording.size(score) for score in scores if score), UNKNOWN)
-            rows.append([site, size, *map(figure, scores)])
+            rows.append([site, size, *map(self.cell, scores)])
         header = ["site", "scored on", *(self.compared_name(*column) for column in columns)]
         return Table(header, rows).without_empty_columns()
 
@@ -231,7 +294,7 @@ class SplitScores:
         """
         in_other_tables = (*without, *_CALIBRATION, *PREDICTIVE_VALUES, *(POOLED + name for name in PREDICTIVE_VALUES))
         of_labels = {metric for _, metric, label in self._scores if label}
-        metrics = by_relevance(of_labels.difference(in_other_tables, self.clinical, self.by_presence))
+        metrics = by_relevance(of_labels.difference(in_other_tables, self.clinical))
         first = metrics[0] if metrics else "dice"
         is_classifier = "sensitivity" in metrics
         header = ["class", "positives"] if is_classifier else ["label", "scored on"]
@@ -242,8 +305,9 @@ class SplitScores:
         rows = []
         for label in self.labels:
             counted = self.get("", "sensitivity" if is_classifier else first, label)
+            counted = counted or self.get("", MIXED.get(first, ""), label)
             row = [self.label_name(label), wording.size(counted) if counted else UNKNOWN]
-            row += [figure(self.get("", metric, label)) for metric in metrics]
+            row += [self.cell(self.get("", metric, label)) for metric in metrics]
             if is_crowd:
                 worst = self.worst(first, label)
                 row.append(f"{_value(worst)} ({worst.site})" if worst else UNKNOWN)
@@ -251,19 +315,6 @@ class SplitScores:
                 row += [_value(self.get(site, first, label)) for site in sites]
             rows.append(row)
         return Table(header, rows)
-
-    def presence_table(self) -> Table:
-        """Return the scores of the cases with and without a structure, for each site and label if there are several."""
-        keys = [(site, site, "") for site in self.sites if len(self.sites) > 1]
-        keys += [(self.label_name(label), "", label) for label in self.labels if len(self._result.regions) > 1]
-        rows = []
-        for name, site, label in keys:
-            scores = [self.get(site, metric, label) for metric in self.by_presence]
-            if any(scores):
-                cells = [f"{figure(score)}, {wording.size(score)}" if score else UNKNOWN for score in scores]
-                rows.append([name, *cells])
-        heading = "site" if len(self._result.regions) == 1 else "site or label"
-        return Table([heading, *map(self.name, self.by_presence)], rows)
 
     def clinical_by_site(self) -> Table:
         """Return the clinical scores with a row for each site. A single site gets none, as the overview has them."""
@@ -316,13 +367,18 @@ class SplitScores:
     def labels_lacking(self) -> dict[str, list[str]]:
         """Return the labels that other sites have scored, for each site that has scored only some of them."""
         metric, labels = ("dice", self._result.regions) if self._result.regions else (AUC, self.labels)
-        scored = {site: {each for each in labels if self.get(site, metric, each)} for site in self.sites}
+        names = (metric, MIXED.get(metric, ""))
+        scored = {
+            site: {each for each in labels for name in names if self.get(site, name, each)} for site in self.sites
+        }
         anywhere = {region for own in scored.values() for region in own}
         return {site: sorted(anywhere - own) for site, own in scored.items() if own and own != anywhere}
 
     def gains(self) -> list[Score]:
         """Return the gains over training alone in the most relevant metric: first for all sites, then for each site."""
-        own = [score for score in self._gains if score.site]
+        own = [
+            score for score in self._gains if score.site and not (self._result.regions and score.metric == FALSE_ALARMS)
+        ]
         names = {(score.metric, score.label) for score in own}
         if not names:
             return []
@@ -331,21 +387,40 @@ class SplitScores:
         sites = [score for score in found if score.site]
         return found if len(sites) > 1 else sites
 
+    def false_positive_gain(self, gain: Score) -> Score | None:
+        """Return the difference in the false-positive rate that belongs beside a gain in the Dice, if there is one."""
+        rates = [each for each in self._gains if self._result.regions and each.metric == FALSE_ALARMS]
+        return next((each for each in rates if each.site == gain.site), None)
+
+    def gain_text(self, gain: Score) -> str:
+        """Return a gain with its metric, followed by the difference in the false-positive rate if there is one."""
+        text = f"{self.name(gain.metric, gain.label)} {figure(gain)}, {self.verdict(gain)}"
+        if rate := self.false_positive_gain(gain):
+            text += f"; {self.name(FALSE_ALARMS)} {figure(rate)}, {self.verdict(rate)}"
+        return text
+
     def worth_joining(self) -> Table:
         """Return the table that compares the federated model with training alone, with a row for each of `gains`."""
         gains = self.gains()
         rows = []
         for gain in gains:
             alone = self.alone(gain)
-            both = [alone, UNKNOWN if alone == UNKNOWN else _value(self.get(gain.site, gain.metric, gain.label))]
+            both = [alone, UNKNOWN if alone == UNKNOWN else _value(self._federated(gain))]
             everyone = "mean within sites" if gain.metric.endswith(OF_SITES) else ALL_SITES
             rows.append([gain.site or everyone, str(gain.patients), *both, figure(gain), self.verdict(gain)])
         difference = f"difference in {self.name(gains[-1].metric, gains[-1].label)}" if gains else ""
-        return Table(["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"], rows)
+        header = ["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"]
+        if any(rates := list(map(self.false_positive_gain, gains))):
+            header.append(f"difference in {self.name(FALSE_ALARMS)}")
+            rows = [[*row, self.cell(rate)] for row, rate in zip(rows, rates, strict=True)]
+        return Table(header, rows)
+
+    def _federated(self, gain: Score) -> Score | None:
+        return self.find(gain.site, gain.metric, gain.label)
 
     def alone(self, gain: Score) -> str:
         """Return the formatted score of the model that was trained alone, or the placeholder for unknown."""
-        joined = self.get(gain.site, gain.metric, gain.label)
+        joined = self._federated(gain)
         alone = self.value_alone(gain)
         return UNKNOWN if joined is None or alone is None else wording.number(alone, joined)
 
@@ -354,7 +429,7 @@ class SplitScores:
 
         It is None if the two weight their cases differently and cannot be subtracted.
         """
-        joined = self.get(gain.site, gain.metric, gain.label)
+        joined = self._federated(gain)
         if joined is None or not _are_weighted_alike(joined, gain):
             return None
         return joined.value - gain.value
@@ -393,6 +468,23 @@ def scoreboard(result: Result) -> list[SplitScores]:
         for split in SPLITS
         if split in measured
     ]
+
+
+def _without_second_names(gains: list[Score]) -> list[Score]:
+    """Keep a segmentation's gains of the drawn regions if all sites have them, and otherwise the mixed ones."""
+    sites: dict[tuple[str, str], set[str]] = defaultdict(set)
+    for gain in gains:
+        sites[gain.metric, gain.label].add(gain.site)
+
+    def is_kept(gain: Score) -> bool:
+        measure = unmixed(gain.metric)
+        mixed = sites[MIXED.get(measure, ""), gain.label]
+        drawn = sites[measure, gain.label]
+        # A site of healthy patients has only the false-positive rate.
+        is_whole = bool(drawn) and mixed <= drawn | sites[FALSE_ALARMS, gain.label]
+        return is_whole == (gain.metric == measure)
+
+    return list(filter(is_kept, gains))
 
 
 def _are_weighted_alike(score: Score, gain: Score) -> bool:

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import astuple
 from itertools import zip_longest
 from pathlib import Path
 
 from fedward_cli.records import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
+from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY
 from fedward_cli.records.rounds import overall_loss_curve
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report.data import overall_curves
+from fedward_cli.report.presence import as_shown
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.study import with_local_training_sizes
+from fedward_cli.report.subgroups import difference_of
 from fedward_cli.report.wording import curve_cases
 from fedward_cli.runs import Run
 from fedward_protocol.files import write_file
@@ -82,8 +86,14 @@ def _scores(result: Result) -> Iterator[tuple[object, ...]]:
     for score in scores_of(result):
         alone = None
         if score.statistic == "gain" and score.split in splits:
-            alone = splits[score.split].value_alone(score)
+            alone = splits[score.split].value_alone(as_shown(score, result))
         yield *score.model_dump().values(), alone
+    if result.decision_rule and (classes := result.decision_rule.unordered_classes):
+        labels = dict(zip((SPECIFICITY, SENSITIVITY), classes, strict=True))
+        for score in scores_of(result):
+            if score.metric in labels:
+                of_class = score.model_copy(update={"metric": SENSITIVITY, "label": labels[score.metric]})
+                yield *of_class.model_dump().values(), None
 
 
 def _write_subgroups(path: Path, result: Result) -> None:
@@ -91,9 +101,13 @@ def _write_subgroups(path: Path, result: Result) -> None:
     fields.remove("site")
     fields.remove("mean_without")
     fields.remove("lesion_definition")
-    rows = [each.model_dump() for each in result.subgroups]
+    rows = []
+    for score in result.subgroups:
+        found = difference_of(score, result)
+        compared = (found.reference, *astuple(found.estimate)) if found else (None,) * 4
+        rows.append([*(getattr(score, name) for name in fields), *compared])
     if rows:
-        write_csv(path, fields, ([row[name] for name in fields] for row in rows))
+        write_csv(path, [*fields, "reference", "difference", "difference_low", "difference_high"], rows)
     else:
         path.unlink(missing_ok=True)
 

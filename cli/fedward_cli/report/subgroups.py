@@ -4,17 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 
 from fedward_cli.records import SPLITS, Result, Split
 from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report import wording
 from fedward_cli.report.charts import Forest, forest
+from fedward_cli.report.presence import MIXED_DICE, as_shown
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_protocol.scores.known_metrics import direction_of
+from fedward_protocol.scores.estimates.intervals import Estimate, independent_difference
+from fedward_protocol.scores.presence import FALSE_ALARMS
 
 _Row = dict[str, SubgroupScore]
-"""The scores of one subgroup and class, by metric."""
+"""The scores of one subgroup and class, by the report's name for their metric."""
+_UNCORRECTED = (
+    "The CIs of the differences are not corrected for multiple comparisons, and the groups may also differ in "
+    "hospital or disease. A CI that includes 0 does not prove equal performance."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,8 +30,7 @@ class SubgroupSection:
 
     Attributes:
         metric: The title of the metric that the forest plot shows.
-        weakest: Sentences that name the worst subgroup, and state whether the difference may be chance. For a
-            classifier, they also name subgroups with a clearly lower sensitivity or specificity.
+        differences: Each subgroup's scores minus those of the first group of its column.
         term: The split's name for a reader.
     """
 
@@ -32,9 +38,17 @@ class SubgroupSection:
     metric: str
     table: Table
     forest: Forest | None
-    weakest: str
+    differences: Table
     notes: Sequence[str]
     term: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A subgroup's score minus that of the subgroup `reference`."""
+
+    reference: str
+    estimate: Estimate
 
 
 def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
@@ -43,35 +57,88 @@ def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
         return
     main = result.task.default_metric
     for split in SPLITS:
-        scores = [each for each in result.subgroups if each.split == split]
-        if not scores:
-            continue
         rows: dict[tuple[str, str, str], _Row] = {}
-        for score in scores:
-            rows.setdefault((score.column, score.subgroup, score.label), {})[score.metric] = score
+        for stored in result.subgroups:
+            if stored.split == split:
+                row = rows.setdefault((stored.column, stored.subgroup, stored.label), {})
+                row[as_shown(stored, result).metric] = stored
+        if not rows:
+            continue
+        for row in rows.values():
+            if main in row:
+                row.pop(wording.MIXED.get(main, ""), None)
+        scores = [score for row in rows.values() for score in row.values()]
         sites = sum(site.is_external == (split == "external") for site in result.sites)
-        weakest = _weakest([each for each in scores if each.metric == main], result)
+        differences = _differences(list(rows.values()), main, result)
+        notes = list(_notes(scores, sites))
+        if any(wording.MIXED.get(main) in row for row in rows.values()):
+            notes.append(MIXED_DICE)
         yield SubgroupSection(
             split=split,
             metric=wording.title(main),
             table=_table(list(rows.values()), main, sites, result),
             forest=forest([row.get(main) for row in rows.values()]),
-            weakest=" ".join([weakest, *_worse_decisions(scores, result)]),
-            notes=list(_notes(scores, sites)),
+            differences=differences,
+            notes=[_UNCORRECTED, *notes] if differences else notes,
             term=wording.split_term(split, result),
         )
 
 
+def difference_of(score: SubgroupScore, result: Result) -> Difference | None:
+    """Return how a score of `result.subgroups` differs from that of the first group of its column that has one.
+
+    The job orders the groups, so the results do not choose the reference. A mixed Dice has no difference.
+    """
+    metric = as_shown(score, result).metric
+    if metric != wording.unmixed(metric):
+        return None
+    key = attrgetter("split", "column", "label", "metric")
+    reference = next(other for other in result.subgroups if key(other) == key(score))
+    if reference.subgroup == score.subgroup:
+        return None
+    return Difference(reference.subgroup, independent_difference(_widened(score), _widened(reference)))
+
+
+def _widened(score: SubgroupScore) -> Estimate:
+    if score.low is None or score.high is None:
+        return Estimate(score.value)
+    error = score.error_bound or 0
+    return Estimate(score.value, max(score.low - error, 0), min(score.high + error, 1))
+
+
+def _metrics(rows: Sequence[_Row], main: str) -> list[str]:
+    return list(dict.fromkeys([main, *(metric for row in rows for metric in row)]))
+
+
 def _table(rows: Sequence[_Row], main: str, sites: int, result: Result) -> Table:
-    metrics = list(dict.fromkeys([main, *(metric for row in rows for metric in row)]))
+    metrics = _metrics(rows, main)
     lines = []
     for row in rows:
         first = next(iter(row.values()))
         released = {site for score in row.values() for site in score.sites}
         figures = [wording.figure(row.get(metric)) for metric in metrics]
-        lines.append([_name(first), _class(first, result), _size(row), f"{len(released)} of {sites}", *figures])
-    titles = [wording.title(metric) + wording.in_unit(metric, result) for metric in metrics]
+        size = _size(row, result)
+        lines.append([_name(first), _class(first, result), size, f"{len(released)} of {sites}", *figures])
+    titles = [wording.title_in(metric, result) for metric in metrics]
     return Table(["subgroup", "class", f"{result.counted}s", "sites", *titles], lines).without_empty_columns()
+
+
+def _differences(rows: Sequence[_Row], main: str, result: Result) -> Table:
+    metrics = _metrics(rows, main)
+    lines: dict[tuple[str, str], dict[str, str]] = {}
+    for row in rows:
+        for metric, score in row.items():
+            if found := difference_of(score, result):
+                line = lines.setdefault((f"{_name(score)} minus {found.reference}", _class(score, result)), {})
+                line[metric] = _signed(found.estimate)
+    header = ["difference (95% CI)", "class", *(wording.title_in(metric, result) for metric in metrics)]
+    cells = [[*key, *(line.get(metric, UNKNOWN) for metric in metrics)] for key, line in lines.items()]
+    return Table(header, cells).without_empty_columns()
+
+
+def _signed(difference: Estimate) -> str:
+    interval = "no CI" if difference.low is None else f"{difference.low:+.3f} to {difference.high:+.3f}"
+    return f"{difference.value:+.3f} ({interval})"
 
 
 def _name(score: SubgroupScore) -> str:
@@ -82,80 +149,19 @@ def _class(score: SubgroupScore, result: Result) -> str:
     return result.label_name(score.label)
 
 
-def _size(row: _Row) -> str:
+def _size(row: _Row, result: Result) -> str:
     about = "about " if any(score.has_noise for score in row.values()) else ""
-    sides = {"positive": row.get("sensitivity"), "negative": row.get("specificity")}
+    negative, positive = "negative", "positive"
+    if result.decision_rule and result.decision_rule.unordered_classes:
+        negative, positive = result.decision_rule.unordered_classes
+    sides = {positive: row.get(SENSITIVITY), negative: row.get(SPECIFICITY)}
+    if FALSE_ALARMS in row:
+        structure = result.regions[0] if len(result.regions) == 1 else "a structure"
+        sides = {f"with {structure}": row.get("dice"), "without": row[FALSE_ALARMS]}
     if any(sides.values()):
         return about + ", ".join(f"{score.patients:,} {side}" for side, score in sides.items() if score)
     patients = next(iter(row.values())).patients
     return f"{about}{patients:,}" if patients else UNKNOWN
-
-
-def _weakest(scores: Sequence[SubgroupScore], result: Result) -> str:
-    """Return sentences that name the weakest subgroup, and compare its interval with those of the other groups.
-
-    The lowest of several scores is biased downwards, so its value alone would mislead.
-    """
-    if len({(score.column, score.subgroup) for score in scores}) < 2:
-        return "Too few subgroups have a score to name the weakest."
-    worst = min(scores, key=lambda score: -score.value if _is_error(score) else score.value)
-    start = f'The weakest subgroup with a score is "{_name(worst)}": {_described(worst, result)}.'
-    if worst.high is None or not _peers(worst, scores):
-        return f"{start} The data do not allow a comparison with the other groups for that variable."
-    if better := _clearly_better(worst, scores):
-        side = "above" if _is_error(worst) else "below"
-        return (
-            f"{start} Its 95% CI lies {side} that of {' and of '.join(better)}. This is not corrected for multiple "
-            "comparisons, and the groups may also differ in hospital or disease."
-        )
-    return (
-        f"{start} Its 95% CI overlaps those of the other groups for that variable, so the difference may be due to "
-        "chance. This does not prove equal performance."
-    )
-
-
-def _worse_decisions(scores: Sequence[SubgroupScore], result: Result) -> Iterator[str]:
-    """Yield a sentence if a subgroup has a clearly lower sensitivity, and another for a lower specificity.
-
-    An AUC does not change if all scores of a group are lower, but the threshold then misses its positive cases.
-    """
-    for metric in (SENSITIVITY, SPECIFICITY):
-        worse = [each for each in scores if each.metric == metric and _clearly_better(each, scores)]
-        if worse:
-            lowest = min(worse, key=lambda score: score.value)
-            yield (
-                f'At its threshold, the model is worse for "{_name(lowest)}", which an AUC can hide: '
-                f"{_described(lowest, result)}, with a 95% CI below that of "
-                f"{' and of '.join(_clearly_better(lowest, scores))}."
-            )
-
-
-def _described(score: SubgroupScore, result: Result) -> str:
-    of_class = f" for {_class(score, result)}" if score.label else ""
-    return f"{wording.title(score.metric)}{of_class} {wording.figure(score)}, {wording.size(score, result.counted)}"
-
-
-def _peers(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[SubgroupScore]:
-    """Return the scores with an interval that the column's other subgroups have for the same metric and class."""
-    key = (score.column, score.label, score.metric)
-    same = [each for each in scores if (each.column, each.label, each.metric) == key]
-    return [each for each in same if each != score and each.low is not None]
-
-
-def _clearly_better(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[str]:
-    if score.high is None:
-        return []
-    peers = _peers(score, scores)
-    return [each.subgroup for each in peers if (_is_below(each, score) if _is_error(score) else _is_below(score, each))]
-
-
-def _is_below(lower: SubgroupScore, upper: SubgroupScore) -> bool:
-    """Return whether the interval of `lower` lies wholly below that of `upper`, after adding their error bounds."""
-    return (upper.low or 0) - (upper.error_bound or 0) > (lower.high or 0) + (lower.error_bound or 0)
-
-
-def _is_error(score: SubgroupScore) -> bool:
-    return direction_of(score.metric) == "minimize"
 
 
 def _notes(scores: Sequence[SubgroupScore], sites: int) -> Iterator[str]:

@@ -15,7 +15,7 @@ from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.scores.clinical import SENSITIVITY
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
-from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS
+from fedward_protocol.scores.presence import FALSE_ALARMS
 from fedward_protocol.scores.region_metrics import MOST_VOLUME_RATIO, TOO_LARGE, TOO_MANY_PIECES
 
 _LEARNT = 0.2
@@ -145,20 +145,17 @@ def _poor_regions(split: SplitScores) -> str:
         missed = [score for score in low if _is_due_to_misses(split, score)]
         if score := min(missed, key=lambda each: each.value, default=None):
             name = split.label_name(label) or "the structures"
-            where = " where present" if score.metric == DICE_PRESENT else ""
-            poor.append(f"{name} (Dice {number(score.value, score)}{where}{_at_site(score)})")
+            poor.append(f"{name} ({split.title(score.metric)} {number(score.value, score)}{_at_site(score)})")
     return show_names(poor) if poor else ""
 
 
 def _dice_scores(split: SplitScores, label: str) -> list[Score]:
     """Return a region's Dice of all sites, or else of each one. Where it is known, it is that of the positive cases."""
-    has_overall = split.get("", DICE_PRESENT, label) or split.get("", "dice", label)
-    is_known_in_part = not split.get("", DICE_PRESENT, label) and any(
-        split.get(site, DICE_PRESENT, label) for site in split.sites
-    )
+    is_known_at_a_site = any(split.get(site, "dice", label) for site in split.sites)
+    is_overall = split.get("", "dice", label) or (split.mixed("", "dice", label) and not is_known_at_a_site)
     scores = []
-    for site in [""] if has_overall and not is_known_in_part else split.sites:
-        score = split.get(site, DICE_PRESENT, label) or split.get(site, "dice", label)
+    for site in [""] if is_overall else split.sites:
+        score = split.get(site, "dice", label) or split.mixed(site, "dice", label)
         if score and _has_enough_patients(score) and not split.is_healthy(site, label):
             scores.append(score)
     return scores
@@ -166,7 +163,7 @@ def _dice_scores(split: SplitScores, label: str) -> list[Score]:
 
 def _is_due_to_misses(split: SplitScores, dice: Score) -> bool:
     """Return False if false positives in cases without the region may be what makes a Dice low."""
-    if dice.metric == DICE_PRESENT:
+    if dice.metric == "dice":
         return True
     sensitivity = split.get(dice.site, SENSITIVITY, dice.label)
     if sensitivity and sensitivity.value < _LEARNT:

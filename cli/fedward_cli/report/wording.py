@@ -17,6 +17,7 @@ from fedward_protocol.classifier import show_threshold
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of, known_metric, split_name, unit_of
+from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, WHERE_PRESENT, presence_names
 from fedward_protocol.text import listed
 
 APPROXIMATELY = "≈"
@@ -28,10 +29,36 @@ _OVERLAP_FOUND = (
     "the model has seen some of these patients or near-duplicates of their scans, so the scores may be too high"
 )
 _OVERLAP_UNKNOWN = "overlap with the model's training data could not be ruled out"
+MIXED = {measure: f"mixed_{measure}" for measure in WHERE_PRESENT}
+"""The report's names for a segmentation's scores that include its false positives; see `presence`."""
+_UNMIXED = {name: measure for measure, name in MIXED.items()}
+_UNITS = (Trait.DISTANCES_IN_MILLIMETRES, Trait.DISTANCES_IN_PIXELS, Trait.DISTANCES_IN_RESIZED_PIXELS)
+
+
+def unmixed(metric: str) -> str:
+    """Return the measure of a mixed score, and any other metric as it is."""
+    return _UNMIXED.get(metric, metric)
+
+
+def title_in(metric: str, result: Result) -> str:
+    """Return a metric's name in a run. If neither of two classes is known to be positive, both are named alike."""
+    classes = result.decision_rule.unordered_classes if result.decision_rule else None
+    if classes is None:
+        return title(metric)
+    first, second = classes
+    names = {
+        "sensitivity": f"sensitivity for {second}",
+        "specificity": f"sensitivity for {first}",
+        "ppv": f"PPV for {second}",
+        "npv": f"PPV for {first}",
+    }
+    return names.get(metric, title(metric))
 
 
 def title(metric: str) -> str:
     """Return a metric's name as the literature writes it."""
+    if metric in _UNMIXED:
+        return f"mixed {title(unmixed(metric))}"
     if metric.endswith(OF_SITES):
         return f"mean of the sites' {title(metric.removesuffix(OF_SITES))}"
     known = known_metric(metric)
@@ -45,6 +72,7 @@ def in_unit(metric: str, result: Result) -> str:
     """
     if result.task_record is None:
         return ""
+    metric = unmixed(metric)
     if metric == "surface_dice" and result.surface_tolerance is not None:
         return f" at {result.surface_tolerance:g} {distance_unit(result)}"
     unit = _unit(metric, result)
@@ -56,6 +84,11 @@ def distance_unit(result: Result) -> str:
     return _unit("hd95", result)
 
 
+def has_several_units(result: Result) -> bool:
+    """Return whether the sites have measured distances on different scales, so that their mean has no unit."""
+    return sum(bool(result.sites_with(unit)) for unit in _UNITS) > 1
+
+
 def _unit(metric: str, result: Result) -> str:
     scored = {score.site for score in result.scores if score.site} or {site.name for site in result.sites}
 
@@ -64,13 +97,29 @@ def _unit(metric: str, result: Result) -> str:
 
     has_pictures = result.task_record is not None and result.task_record.has_2d_regions
     may_lack_spacing = has_pictures and not holds_everywhere(Trait.DISTANCES_IN_MILLIMETRES)
-    return unit_of(metric, may_lack_spacing=may_lack_spacing, is_in_pixels=holds_everywhere(Trait.DISTANCES_IN_PIXELS))
+    is_resized = holds_everywhere(Trait.DISTANCES_IN_RESIZED_PIXELS)
+    is_in_pixels = is_resized or holds_everywhere(Trait.DISTANCES_IN_PIXELS)
+    unit = unit_of(metric, may_lack_spacing=may_lack_spacing, is_in_pixels=is_in_pixels)
+    if unit == "px" and is_resized and result.segmentation and result.segmentation.resized_shape:
+        return f"px of {' × '.join(map(str, result.segmentation.resized_shape))}"
+    return unit
+
+
+def curve_metric(metric: str, result: Result) -> str:
+    """Return the report's name for a metric by round, which is mixed unless no validation case lacks a region."""
+    if not presence_names(result.regions):
+        return metric
+    validation = [score for score in result.scores if score.split == "validation"]
+    lacks_regions = any(score.metric == FALSE_ALARMS for score in validation)
+    is_known = any(score.metric == DICE_PRESENT and not (score.site or score.label) for score in validation)
+    return metric if is_known and not lacks_regions else MIXED.get(metric, metric)
 
 
 def axis_title(name: str, result: Result) -> str:
     """Return the title of a plot: "HD95 of liver in mm, lower is better"."""
     metric, region = split_name(name, result.regions)
-    text = f"{title(metric)} of {region}" if region else title(metric)
+    shown = title(curve_metric(metric, result))
+    text = f"{shown} of {region}" if region else shown
     text += in_unit(metric, result)
     return f"{text}, lower is better" if result.direction_of(metric) < 0 else text
 
@@ -104,6 +153,12 @@ def decisions(result: Result) -> list[str]:
             rule += " on the validation set"
         if target.is_finding and len(targets) > 1:
             sentences.append(f"{target.name} is predicted as present if its probability is at least {rule}.")
+            continue
+        if not target.has_positive_class:
+            sentences.append(
+                f"{target.name}: the model predicts {positive} if its probability is at least {rule}, and otherwise "
+                f"{negative}. Neither class was named as the positive one."
+            )
             continue
         sentences.append(
             f"{target.name}: the positive class is {positive}, and the negative class is {negative}. The model "
@@ -165,7 +220,7 @@ def number(value: float, score: Score) -> str:
     size = max(abs(each or 0) for each in (score.value, score.low, score.high))
     if size >= 1e6 or 0 < size < 0.002:
         return f"{value:{sign}.2g}"
-    digits = 1 if size >= 100 else digits_of(score.metric)
+    digits = 1 if size >= 100 else digits_of(unmixed(score.metric))
     return f"{value:{sign}.{digits}f}"
 
 

@@ -46,6 +46,7 @@ def _describe(plan: Plan, smallest_sizes: Thresholds) -> Segmentation:
         surface_tolerance=plan.evaluation.surface_tolerance or 1.0,
         smallest_sizes={name: smallest_sizes[name] for name in sized_regions(plan) if name in smallest_sizes},
         given_sizes=tuple(plan.data.smallest_sizes or ()),
+        resized_shape=plan.training.resized_shape,
     )
 
 

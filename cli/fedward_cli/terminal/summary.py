@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import starmap
 
 from fedward_cli.errors import printable
 from fedward_cli.records import REPORT, Result, Score
@@ -20,6 +21,7 @@ from fedward_cli.runs import Run
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.cautions import findings
 from fedward_protocol.kept_models import CASES
+from fedward_protocol.scores.presence import FALSE_ALARMS
 from fedward_protocol.text import listed
 
 _MAX_METRICS = 16
@@ -116,7 +118,6 @@ def _scores(run: Run) -> Iterator[str | Table]:
             yield f"{site.name}: {', '.join(means) or 'no metrics'}"
     for split in shown:
         yield from _sites(split, result)
-        yield from _by_presence(split)
     yield from screening.summary(result, shown)
     if baselines := run.baselines:
         yield from summary_lines(baseline_tables(baselines.shown, result))
@@ -139,7 +140,7 @@ def _checkpoint(result: Result) -> Iterator[str]:
     if result.ended_early:
         yield result.ended_early
     if result.metric and result.model and result.model.round < result.rounds_done:
-        metric = f"{wording.curve_cases(result)} {wording.title(result.metric)}"
+        metric = f"{wording.curve_cases(result)} {wording.title(wording.curve_metric(result.metric, result))}"
         chosen = f"round {result.model.round} of {result.rounds_done}"
         has_score = result.metric in result.metrics or any(result.metric in site.metrics for site in result.sites)
         if has_score and not (result.network and result.network.keeps_last_model):
@@ -166,32 +167,28 @@ def _sites(split: SplitScores, result: Result) -> Iterator[str | Table]:
     yield from _first_rows(table, _MAX_SITES)
 
 
-def _by_presence(split: SplitScores) -> Iterator[str | Table]:
-    """Yield the scores of the cases with and without a structure, unless the table of the sites has them already."""
-    if split.main[0] not in split.by_presence and (table := split.presence_table()):
-        yield ""
-        yield from _first_rows(table, _MAX_LABELS)
-
-
 def _by_site(split: SplitScores, result: Result) -> Table:
     """Return each site's main score, beside that of the model which it trained alone."""
     if not (result.is_built_in or split.gains()):  # any metric of a program may be the one that matters
         return split.by_site()
     fitted = [site for site in result.sites if site.rounds and not is_left_out(site, result)]
     trained = {site.name: training_size(site, result) for site in fitted if site.training_cases}
-    gains = {gain.site: gain for gain in split.gains() if (gain.metric, gain.label) == split.main}
+    gains = {gain.site: gain for gain in split.gains() if [(gain.metric, gain.label)] == split.site_columns[:1]}
+    first, *others = split.site_columns or [split.main]
     rows = []
     for site in split.sites:
         # A gain covers all of the site's classes, so the score beside it must too.
-        score = split.get(site, *split.main) if gains else split.compared(site, *split.main)
-        row = [site, trained.get(site, UNKNOWN), wording.size(score) if score else UNKNOWN]
+        score = split.get(site, *first) if gains else split.compared(site, *first)
+        further = [split.get(site, *column) for column in others]
+        size = next((wording.size(each) for each in (score, *further) if each), UNKNOWN)
+        row = [site, trained.get(site, UNKNOWN), size]
         if score and (gain := gains.get(site)):
             row += [wording.number(score.value, score), split.alone(gain), wording.figure(gain)]
         else:
             row += [wording.figure(score), UNKNOWN, UNKNOWN]
-        rows.append(row)
-    main = f"{split.term} {split.name(*split.main) if gains else split.compared_name(*split.main)}"
-    header = ["site", "trained on", "scored on", main, "alone", "gain (95% CI)"]
+        rows.append([*row, *map(split.cell, further)])
+    main = f"{split.term} {split.name(*first) if gains else split.compared_name(*first)}"
+    header = ["site", "trained on", "scored on", main, "alone", "gain (95% CI)", *starmap(split.name, others)]
     return Table(header, rows).without_empty_columns()
 
 
@@ -200,7 +197,7 @@ def _further_scores(split: SplitScores, result: Result) -> list[Score]:
     others = [score for score in split.overall if score != split.headline]
     if result.regions and split.headline:
         # Distances such as HD95 need the report's explanations.
-        others = [score for score in others if score.metric in (*split.by_presence, *split.clinical)]
+        others = [score for score in others if score.metric in (FALSE_ALARMS, *split.clinical)]
     if result.decision_rule and split.headline:
         others = [score for score in others if score.metric not in _DETAILS_OF_CLASSIFIERS]
     if result.decision_rule and BALANCED_ACCURACY in split.metrics:
@@ -227,12 +224,14 @@ def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
         yield f"{split.term.capitalize()} scores"
     if split.split != "test":
         yield f"  {wording.sentence(split.meaning)}"
-    if split.presence_note:
-        yield f"  {split.presence_note}"
+    if split.mixed_note:
+        yield f"  {split.mixed_note}"
     if split.selection:
         yield f"  {split.selection}"
-    if labels := _by_label(split, result):
-        yield f"  {labels}"
+    metric = result.task.default_metric if result.task else split.main[0]
+    for name in (metric, wording.MIXED[metric], FALSE_ALARMS) if result.regions else (metric,):
+        if labels := _by_label(split, name, result):
+            yield f"  {labels}"
     others = _further_scores(split, result)
     yield from _metrics(split, [score for score in others if not split.is_apart(score.metric)])
     if of_patients := [score for score in others if split.is_apart(score.metric)]:
@@ -243,9 +242,8 @@ def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
         yield f"  {STEPS_ALONE}"
 
 
-def _by_label(split: SplitScores, result: Result) -> str:
+def _by_label(split: SplitScores, metric: str, result: Result) -> str:
     """Return one score for each label. Of many labels, the worst are shown."""
-    metric = result.task.default_metric if result.task else split.main[0]
     found = [score for label in split.labels if (score := split.get("", metric, label))]
     if not found or len(result.regions) == 1:
         return ""
@@ -258,8 +256,7 @@ def _by_label(split: SplitScores, result: Result) -> str:
 
 def _gain(split: SplitScores, gain: Score) -> str:
     where = f" at {gain.site}" if gain.site and split.shows_sites else ""
-    difference = f"{split.name(gain.metric, gain.label)} {wording.figure(gain)}"
-    return f"Compared with training alone{where}: {difference}, {split.verdict(gain)}"
+    return f"Compared with training alone{where}: {split.gain_text(gain)}"
 
 
 def _first_rows(table: Table, most: int) -> Iterator[str | Table]:

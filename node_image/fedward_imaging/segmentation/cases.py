@@ -26,6 +26,7 @@ from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.contacts import without_contacts
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.segmentation.preparation import Origin, prepare
+from fedward_imaging.segmentation.scores import is_in_pixels
 from fedward_imaging.segmentation.specification import is_softmax, volume_patch
 from fedward_imaging.segmentation.tiles import TiledVolume, tile_arrays
 from fedward_imaging.training.cache import Cache
@@ -151,8 +152,9 @@ def unit_traits(cases: JobCases[Item], plan: Plan) -> tuple[str, ...]:
     """
     if len(plan.training.patch) != 2 or plan.evaluation.noise:
         return ()
+    pixels = Trait.DISTANCES_IN_RESIZED_PIXELS if plan.training.resized_shape else Trait.DISTANCES_IN_PIXELS
     units = {
-        Trait.DISTANCES_IN_PIXELS.value if item.is_in_pixels else Trait.DISTANCES_IN_MILLIMETRES.value
+        pixels.value if item.is_in_pixels else Trait.DISTANCES_IN_MILLIMETRES.value
         for item in (*cases.validation, *cases.test)
         if isinstance(item, _Case)
     }
@@ -274,12 +276,12 @@ def _for_resampling(truth: NDArray[Any], scan: Scan, plan: Plan) -> NDArray[Any]
 def _wrap(plan: Plan, reader: CaseReader, arrays: Arrays) -> _Case:
     present = arrays["parts"][arrays["counts"] > 0]
     drawn = tuple(itertools.compress(region_names(plan.data), np.any(present == INSIDE, axis=0)))
-    is_in_pixels = bool(np.allclose(arrays["scan_spacing"][:2], 1))
+    lacks_spacing = is_in_pixels(arrays["scan_spacing"].tolist())
     for part in present if is_softmax(plan) else ():
         names = tuple(itertools.compress(region_names(plan.data), part == INSIDE))
         if len(names) > 1:
-            return _Case(reader, names[:2], drawn, is_in_pixels)
-    return _Case(reader, (), drawn, is_in_pixels)
+            return _Case(reader, names[:2], drawn, lacks_spacing)
+    return _Case(reader, (), drawn, lacks_spacing)
 
 
 def spread_voxels(label: NDArray[Any], parts: int) -> tuple[list[NDArray[np.intp]], NDArray[np.intp]]:

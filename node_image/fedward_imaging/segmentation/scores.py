@@ -7,18 +7,22 @@ from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 from scipy.ndimage import distance_transform_edt
 from scipy.spatial import cKDTree
 
 from fedward_imaging.boxes import blocks_of, bounding_box
-from fedward_protocol.plan import MOST_METRICS
+from fedward_protocol.plan import MOST_METRICS, Plan
 from fedward_protocol.scores.brats import is_brats
 from fedward_protocol.scores.region_metrics import metric_names
 
 Mask = NDArray[np.bool_]
 
 MISSED_MM = 373.13
-"""HD95 if truth or prediction is empty: the diagonal of BraTS' grid of 240 × 240 × 155 mm, or a larger scan's."""
+"""HD95 if truth or prediction is empty: the diagonal of BraTS' grid of 240 × 240 × 155 mm, or a larger scan's.
+
+An image without a spacing has only its own diagonal.
+"""
 _FEW_POINTS = 2**17
 _VOXELS_A_POINT = 32
 """A distance transform is used instead of a search among surface points if there are many of these points.
@@ -51,6 +55,7 @@ def score_regions(
     spacing: Sequence[float],
     most: int = MOST_METRICS,
     tolerance_mm: float | None = None,
+    pixel_grid: Sequence[int] | None = None,
 ) -> dict[str, float]:
     """Score one case.
 
@@ -63,6 +68,8 @@ def score_regions(
         spacing: millimetres between voxels.
         most: the number of metrics that the job allows.
         tolerance_mm: adds `surface_dice` and `surface_dice_<region>` at this tolerance.
+        pixel_grid: for a 2D image without a spacing, the size at which distances are measured, in pixels. The Dice
+            always uses the masks as they are.
 
     Returns:
         The means `dice` and `hd95`, and each region's `dice_<region>` and `hd95_<region>` as far as `most` suffices for
@@ -74,7 +81,11 @@ def score_regions(
     values: dict[str, dict[str, float]] = {metric: {} for metric in _MEASURES}
     for name, truth, prediction in masks:
         if scores_absent_regions or truth.any() or prediction.any():
-            region = _Region(truth, prediction, _Surfaces(truth, prediction, spacing), tolerance_mm or 0.0)
+            if pixel_grid:
+                surfaces = _Surfaces(_resized(truth, pixel_grid), _resized(prediction, pixel_grid), (1, 1), 0.0)
+            else:
+                surfaces = _Surfaces(truth, prediction, spacing, MISSED_MM)
+            region = _Region(truth, prediction, surfaces, tolerance_mm or 0.0)
             for metric, measure in _MEASURES.items():
                 values[metric][name] = measure(region)
         if name == "et" and truth.any():
@@ -88,23 +99,48 @@ def score_regions(
     return {name: scores[name] for name in wanted if name in scores}
 
 
+def is_in_pixels(spacing: Sequence[float]) -> bool:
+    """Return whether a 2D image states no spacing, which its reader then gives as 1."""
+    return bool(np.allclose(spacing[:2], 1))
+
+
+def pixel_grid_of(shape: Sequence[int], spacing: Sequence[float], plan: Plan) -> Sequence[int] | None:
+    """Return the size at which a scan's distances are measured in pixels, or None if they are in millimetres.
+
+    A model that resizes its images ignores their resolution, so its scores must not depend on that either.
+    """
+    if len(plan.training.patch) != 2 or not is_in_pixels(spacing):
+        return None
+    return (plan.training.resized_shape or shape)[:2]
+
+
 def dice(truth: Mask, prediction: Mask) -> float:
     """Return the Dice coefficient: 1 if both are empty, 0 if one is (Bakas et al., 2018)."""
     total = int(np.count_nonzero(truth) + np.count_nonzero(prediction))
     return 2.0 * int(np.count_nonzero(truth & prediction)) / total if total else 1.0
 
 
+def _resized(mask: Mask, size: Sequence[int]) -> Mask:
+    """Return a 2D mask at another size, with the pixels that it covers at least half. A tiny one keeps its best."""
+    mask = mask.reshape(mask.shape[:2])
+    if mask.shape == tuple(size):
+        return mask
+    image = Image.fromarray(mask.astype(np.float32))
+    covered = np.asarray(image.resize((size[1], size[0]), Image.Resampling.BOX))
+    return np.asarray((covered > 0) & (covered >= min(0.5, covered.max())))
+
+
 class _Surfaces:
     """The distances from each surface voxel of two masks to the other mask's surface."""
 
-    def __init__(self, truth: Mask, prediction: Mask, spacing: Sequence[float]) -> None:
+    def __init__(self, truth: Mask, prediction: Mask, spacing: Sequence[float], least_penalty: float) -> None:
         if truth.ndim == 3 and truth.shape[2] == 1:  # as a volume, a 2D image would be all surface
             truth = truth[..., 0]
             prediction = prediction[..., 0]
             spacing = spacing[:2]
         box = bounding_box(truth | prediction)
         self._are_empty = box is None
-        self._diagonal = float(np.linalg.norm(np.multiply(truth.shape, spacing)))
+        self._penalty = max(least_penalty, float(np.linalg.norm(np.multiply(truth.shape, spacing))))
         self._distances: list[NDArray[np.float64]] = []
         if box is not None and truth.any() and prediction.any():
             one, other = _surface(truth[box]), _surface(prediction[box])
@@ -117,7 +153,7 @@ class _Surfaces:
 
     def hd95(self) -> float:
         if not self._distances:
-            return 0.0 if self._are_empty else max(MISSED_MM, self._diagonal)
+            return 0.0 if self._are_empty else self._penalty
         return float(max(np.percentile(each, 95) for each in self._distances))
 
     def share_within(self, tolerance_mm: float) -> float:

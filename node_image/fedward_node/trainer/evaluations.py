@@ -30,7 +30,7 @@ from fedward_protocol.scores.estimates.means import Moments, difference_of_means
 from fedward_protocol.scores.estimates.mistakes import with_mistakes
 from fedward_protocol.scores.estimates.roc import auc_difference
 from fedward_protocol.scores.marked_sizes import summarise_sizes
-from fedward_protocol.scores.presence import summarise_by_presence
+from fedward_protocol.scores.presence import gains_by_presence, summarise_by_presence
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -232,6 +232,15 @@ def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str], min
         if difference := auc_difference(federated.probabilities, paired, federated.labels, federated.patients):
             found[AUC] = difference
     return found
+
+
+def presence_gains(federated: CaseScores, alone: CaseScores) -> dict[str, Moments]:
+    """Return the gains of a segmentation in the Dice of the drawn regions and in the false-positive rate."""
+    positions = {case: position for position, case in enumerate(alone.cases)}
+    if not federated.drawn or positions.keys() != set(federated.cases):
+        return {}
+    paired = {name: [values[positions[case]] for case in federated.cases] for name, values in alone.values.items()}
+    return gains_by_presence(federated.values, paired, federated.drawn, federated.patients)
 
 
 def _moments(names: Iterable[str], metrics: Container[str], compute: Callable[[str], Moments]) -> dict[str, Moments]:

@@ -10,6 +10,7 @@ import numpy as np
 from fedward.scores import CaseScores
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.described import described_cases
+from fedward_protocol.scores.presence import BY_PRESENCE, columns_by_presence
 from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -35,6 +36,9 @@ def _exact_cases(scores: CaseScores, plan: Plan) -> pb.SingleCases:
         cases.metrics[metric].values.extend(scores.values[metric])
         is_described = described_cases(metric, scores.values[metric], scores.drawn)
         cases.described[metric].values.extend(is_described.astype(float).tolist())
+    by_presence = columns_by_presence(scores.values, scores.drawn or {})
+    for metric in by_presence.keys() & BY_PRESENCE:
+        cases.metrics[metric].values.extend(by_presence[metric])
     for name, known in scores.predictions().items():
         _, ranks = np.unique(known.scores, return_inverse=True)
         parts = ((cases.labels, known.is_positive), (cases.decisions, known.is_predicted), (cases.ranks, ranks))

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Any, Literal, TypedDict, final
 
 from fedward_operator.api.typed_dicts import (
+    ChoiceInStatusDict,
     ConditionDict,
     DataWarningInStatusDict,
     FederatedJobStatusDict,
@@ -33,6 +34,7 @@ class EndedJobDict(TypedDict, total=False):
     message: str | None
     conditions: Sequence[ConditionDict]
     dataWarnings: list[DataWarningInStatusDict] | None
+    choices: Sequence[ChoiceInStatusDict]
     image: str | None
     tracking: dict[str, Any]
 

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from fedward_autoconfig.classification.rules import TOO_SHORT_FOR_A_HEAD
-from fedward_autoconfig.classification.targets import names_show_positive
 from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import contradictions
 from fedward_autoconfig.inputs.channels import unused_channels
@@ -17,7 +15,6 @@ from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.score_noise import exact_scores_warning
 from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
-from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 
@@ -68,7 +65,7 @@ def cautions(
                 "normalisation, spacing and patch",
             )
         )
-    return [*warnings, *_guessed_positives(given, plan, earlier)]
+    return warnings
 
 
 def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[str]:
@@ -92,22 +89,6 @@ def _nobody_held_out(plan: Plan, earlier: Plan) -> Iterator[str]:
             "model was not trained on, so there may be none",
             "add a site that did not train the model to evaluation.externalSites",
         )
-
-
-def _guessed_positives(given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
-    listed = [target["name"] for target in given["data"].get("targets", ()) if target.get("classes")]
-    inherited = (earlier.plan.data.wanted_classes if earlier else None) or ()
-    settled = {class_name(name) for name in (*listed, *inherited)}
-    for target in plan.data.targets or ():
-        classes = target.classes or ()
-        if len(classes) == 2 and class_name(target.name) not in settled and not names_show_positive(*classes):
-            negative, positive = classes
-            option = shlex.quote(f"{target.name}={negative},{positive}")
-            yield Advice(
-                f"{positive} is the positive class of {target.name} only because it sorts last, and the wrong choice "
-                "swaps sensitivity and specificity",
-                f"give the order, as in --target {option}",
-            )
 
 
 def other_method(reasons: Iterable[str]) -> Iterator[str]:

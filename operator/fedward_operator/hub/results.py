@@ -18,6 +18,7 @@ from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.status import inherited_task, with_inherited_task
 from fedward_protocol.label_check.verdicts import SUSPECT
 from fedward_protocol.scores.known_metrics import direction_of
+from fedward_protocol.scores.presence import may_be_mixed
 
 _MAX_METRICS = 6000
 """The most series of job and site scores in one scrape. Further scores are only in the jobs' status."""
@@ -32,6 +33,7 @@ class _Selection(NamedTuple):
     metric: str
     direction: str
     regions: tuple[str, ...]
+    segments: bool
 
 
 class Results:
@@ -82,6 +84,8 @@ def _label_samples(key: tuple[str, str], status: FederatedJobStatusDict) -> Iter
 def _metric_samples(key: tuple[str, str], status: FederatedJobStatusDict, selection: _Selection) -> Iterator[Sample]:
     for metric, value in status.get("metrics", {}).items():
         yield "job_metric", (*key, metric), value
+        if selection.segments and may_be_mixed(metric, status["metrics"]):
+            continue
         direction = selection.direction if metric == selection.metric else direction_of(metric, selection.regions)
         if direction:
             yield "job_metric_direction", (*key, metric), -1 if direction == "minimize" else 1
@@ -109,4 +113,6 @@ def _read_selection(text: str, task: str | None) -> _Selection | None:
     except ValidationError:
         return None
     evaluation = evaluation_of(spec)
-    return _Selection(evaluation.metric, evaluation.direction, tuple(spec.data.regions or ()))
+    built_in = spec.built_in_task
+    segments = built_in is not None and built_in.has_regions
+    return _Selection(evaluation.metric, evaluation.direction, tuple(spec.data.regions or ()), segments)

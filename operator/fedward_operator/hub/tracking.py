@@ -126,6 +126,8 @@ class TrackerReconciler:
             "conditions": [each for each in status.get("conditions") or () if each["type"] in _REPORTED],
             "dataWarnings": status.get("dataWarnings"),
         }
+        if any(choice["field"] == "data.targets" for choice in status.get("choices") or ()):
+            ended["choices"] = [{"field": "data.targets"}]  # the report needs no other
         try:
             await self._client.apply(kinds.NETWORK_POLICY, network_policy(owner, self._settings), force=True)
             await self._client.apply(kinds.JOB, tracker_job(owner, spec, ended, self._settings), force=False)

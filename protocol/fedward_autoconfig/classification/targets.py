@@ -26,13 +26,19 @@ def choose_classes(draft: Draft, pool: CombinedStatistics) -> None:
     for target in targets:
         if target.get("classes") is None:
             target["classes"] = classes = _ordered(_classes_at_sites(target["name"], pool))
-            positive = f", of which {classes[1]} is positive" if len(classes) == 2 else ""
+            has_positive = len(classes) == 2 and _names_show_positive(*classes)
+            positive = f", of which {classes[1]} is positive" if has_positive else ""
             reasons.append(f"{target['name']}: the classes of all sites{positive}")
     if reasons:
         draft.record("data.targets", targets, "; ".join(reasons))
 
 
-def names_show_positive(first: str, second: str) -> bool:
+def is_only_alphabetical(first: str, second: str) -> bool:
+    """Return whether two classes are in the order that they get if neither the job nor their names decide it."""
+    return not _names_show_positive(first, second) and _ordered([first, second]) == [first, second]
+
+
+def _names_show_positive(first: str, second: str) -> bool:
     """Return whether the names of two classes show which is the positive one.
 
     They do if one is worded more positively ("tumour" and "normal"), or if they differ only in a number ("grade 1" and

@@ -23,6 +23,8 @@ class Trait(StrEnum):
     PATIENTS_UNDECLARED = Code.PATIENTS_UNDECLARED.value
     SLICES_UNDRAWN = Code.SLICES_UNDRAWN.value
     DISTANCES_IN_PIXELS = "DistancesInPixels"
+    DISTANCES_IN_RESIZED_PIXELS = "DistancesInResizedPixels"
+    """Distances are measured at the size to which the model resizes its images."""
     DISTANCES_IN_MILLIMETRES = "DistancesInMillimetres"
     MAY_WITHHOLD_SCORES = "MayWithholdScores"
     """The gateway adds this under `minCases`. The aggregator adds it for a gateway that is too old to do so."""

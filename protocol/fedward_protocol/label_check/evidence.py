@@ -11,6 +11,7 @@ from statistics import fmean, stdev
 from fedward_protocol.findings import Code
 from fedward_protocol.plan import MOST_REGIONS, Plan
 from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.presence import DICE_PRESENT
 from fedward_protocol.wire import federation_pb2 as pb
 
 FEWEST_PATIENTS = 4
@@ -114,11 +115,15 @@ class Evidence:
         return pb.LabelCheck(**asdict(self) | {"sizes": sizes, "by_label": by_label})
 
 
-def evidence_of_scores(moments: Mapping[str, Moments]) -> Evidence:
+def evidence_of_scores(moments: Mapping[str, Moments], presence: Mapping[str, Moments]) -> Evidence:
     """Return the agreement of a site's masks with a model, from the sums of the Dice in a validation or a test.
 
-    Unlike the check of labels, these scores describe only patients on whom the model has not trained.
+    Unlike the check of labels, these scores describe only patients on whom the model has not trained. The sums
+    in `presence` take precedence, because false positives in healthy patients say nothing about the drawn masks.
     """
+    if presence:
+        drawn = {name: each for name, each in presence.items() if name.startswith(DICE_PRESENT)}
+        moments = {name.replace(DICE_PRESENT, "dice", 1): each for name, each in drawn.items()}
     estimates = {name: found for name, each in moments.items() if (found := Estimate.of_moments(each))}
     by_label = {name.removeprefix("dice_"): each for name, each in estimates.items() if name.startswith("dice_")}
     return Evidence(is_complete=True, agreement=estimates.get("dice"), by_label=by_label)

@@ -48,6 +48,7 @@ class Metric:
 
 METRICS = (
     Metric("dice", "Dice", "maximize", _SHARE, region_rank=1),
+    Metric("false_alarms", "false-positive rate", "minimize", _SHARE),
     Metric("surface_dice", "surface Dice", "maximize", _SHARE, region_rank=3),
     Metric("auc", "AUC", "maximize", _SHARE, synonyms=("auroc", "rocauc")),
     Metric("auc_within_sites", "AUC within sites", "maximize", _SHARE),

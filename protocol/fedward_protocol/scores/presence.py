@@ -2,29 +2,43 @@
 
 A case's own Dice leaves out a region that is neither drawn nor predicted, and is 0 for one that is only predicted. Its
 mean thus mixes misses with false positives, and depends on the prevalence. Here the ground truth decides instead: the
-drawn regions get their Dice, and the others count as marked or not.
+drawn regions get their overlap and distances, and the others count as marked or not. A score that includes the false
+positives is called mixed.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from statistics import fmean
 
-from fedward_protocol.scores.brats import is_brats
-from fedward_protocol.scores.estimates.means import Moments, summarise
+from fedward_protocol.plan import MOST_REGIONS, is_metric_name
+from fedward_protocol.scores.brats import NAMES, is_brats
+from fedward_protocol.scores.clinical import PRECISION
+from fedward_protocol.scores.estimates.means import Moments, difference_of_means, summarise
+from fedward_protocol.scores.known_metrics import split_name
+from fedward_protocol.scores.region_metrics import MEASURES
 
 DICE_PRESENT = "dice_present"
 """The Dice of the regions that a case's ground truth has."""
 FALSE_ALARMS = "false_alarms"
 """The false-positive rate: 1 for a case if a region is predicted that its ground truth lacks, and otherwise 0."""
 BY_PRESENCE = (DICE_PRESENT, FALSE_ALARMS)
+WHERE_PRESENT = {measure: f"{measure}_present" for measure in (*MEASURES, PRECISION)}
+"""For each measure to which a false positive adds the worst score, the name of its mean over the drawn regions."""
+GAIN = "gain_"
+"""The prefix of the sums that compare the final model with one that a site has trained alone."""
 ALL_REGIONS = ""
+MOST_SUMS = len(BY_PRESENCE) * (MOST_REGIONS + 1)
 
 Values = Mapping[str, float]
 """The scores of one case, by metric."""
 Labels = Mapping[str, bool]
 """Whether a case's ground truth has each region that its site draws."""
+Columns = Mapping[str, Sequence[float]]
+"""Each case's score, by metric."""
+Drawn = Mapping[str, Sequence[bool | None]]
+"""By region, whether each case's ground truth has it; None if its site does not draw it."""
 
 
 def name_of(measure: str, region: str) -> str:
@@ -47,8 +61,11 @@ def labels_in_scope(labels: Labels, region: str, *, is_by_region: bool) -> Label
 
 def mean_where_present(measure: str, labels: Labels, values: Values) -> float:
     """Return a case's mean score over its drawn regions; NaN if it has none."""
-    names = [name_of(measure, region) for region, is_drawn in labels.items() if is_drawn]
-    return fmean(values.get(name, math.nan) for name in names) if names else math.nan
+    scores = [values.get(name_of(measure, region), math.nan) for region, is_drawn in labels.items() if is_drawn]
+    if measure == PRECISION:
+        # A region that the model has missed has no precision.
+        scores = [score for score in scores if not math.isnan(score)]
+    return fmean(scores) if scores else math.nan
 
 
 def false_positive(overlap: str, labels: Labels, values: Values) -> float:
@@ -61,7 +78,12 @@ def presence_names(regions: Sequence[str]) -> list[str]:
     """Return the names of the sums that a site can send. BraTS has none, because it scores every region of a case."""
     if not regions or is_brats(regions):
         return []
-    return [name_of(measure, region) for region in (ALL_REGIONS, *regions) for measure in BY_PRESENCE]
+    scopes = (ALL_REGIONS, *regions)
+    names = [name_of(metric, region) for region in scopes for metric in BY_PRESENCE]
+    names += [GAIN + metric for metric in BY_PRESENCE]
+    others = [metric for metric in WHERE_PRESENT.values() if metric != DICE_PRESENT]
+    names += [name_of(metric, region) for region in scopes for metric in others]
+    return [name for name in names if is_metric_name(name)][:MOST_SUMS]
 
 
 def is_healthy(presence: Mapping[str, Moments]) -> bool:
@@ -69,38 +91,66 @@ def is_healthy(presence: Mapping[str, Moments]) -> bool:
     return bool(presence) and DICE_PRESENT not in presence
 
 
-def summarise_by_presence(
-    values: Mapping[str, Sequence[float]], drawn: Mapping[str, Sequence[bool | None]], patients: Sequence[str]
-) -> dict[str, Moments]:
-    """Return the sums of both scores by name, for all regions together and for each one.
+def may_be_mixed(metric: str, reported: Collection[str]) -> bool:
+    """Return whether false positives may be part of a built-in segmentation's metric, which then ranks no sites.
 
-    Args:
-        values: each case's score, by metric.
-        drawn: by region, whether each case's ground truth has it; None if its site does not draw it.
-        patients: each case's patient.
+    `reported` are the job's overall metrics, which include the false-positive rate if some case lacks a region.
+    """
+    if all(name_of("dice", region) in reported for region in NAMES):
+        return False  # BraTS scores every region of every case
+    if metric == DICE_PRESENT or (DICE_PRESENT in reported and FALSE_ALARMS not in reported):
+        return False
+    return any(metric == measure or metric.startswith(f"{measure}_") for measure in WHERE_PRESENT)
+
+
+def columns_by_presence(
+    values: Columns, drawn: Drawn, scopes: Sequence[str] = (ALL_REGIONS,)
+) -> dict[str, list[float]]:
+    """Return by name each case's scores of its drawn regions, and its false positive, for each region of `scopes`.
+
+    A case has NaN for a score that does not cover it. The result is empty if a job has no such scores.
     """
     regions = list(drawn)
     if not presence_names(regions):
         return {}
-    cases = list(_cases(values, drawn, len(patients)))
+    cases = list(_cases(values, drawn))
     is_by_region = all(has_single_regions(scores, regions) for _, scores in cases)
-    found = {}
-    for region in (ALL_REGIONS, *regions) if is_by_region else (ALL_REGIONS,):
-        dices = []
-        false_positives = []
-        for labels, scores in cases:
-            scoped = labels_in_scope(labels, region, is_by_region=is_by_region)
-            dices.append(mean_where_present("dice", scoped, scores))
-            false_positives.append(false_positive("dice", scoped, scores))
-        found[name_of(DICE_PRESENT, region)] = summarise(dices, patients)
-        found[name_of(FALSE_ALARMS, region)] = summarise(false_positives, patients)
+    columns = {}
+    for region in scopes if is_by_region else (ALL_REGIONS,):
+        scoped = [(labels_in_scope(labels, region, is_by_region=is_by_region), scores) for labels, scores in cases]
+        columns[name_of(FALSE_ALARMS, region)] = [false_positive("dice", *case) for case in scoped]
+        for measure, metric in WHERE_PRESENT.items():
+            columns[name_of(metric, region)] = [mean_where_present(measure, *case) for case in scoped]
+    return columns
+
+
+def summarise_by_presence(values: Columns, drawn: Drawn, patients: Sequence[str]) -> dict[str, Moments]:
+    """Return the sums of `columns_by_presence` by name, for all regions together and for each one.
+
+    Without a false positive, the scores besides the Dice are left out, because they equal the mixed ones.
+    """
+    scopes = (ALL_REGIONS, *drawn)
+    columns = columns_by_presence(values, drawn, scopes)
+    wanted = set()
+    for region in scopes:
+        is_marked = 1 in columns.get(name_of(FALSE_ALARMS, region), ())
+        metrics = (*BY_PRESENCE, *WHERE_PRESENT.values()) if is_marked else BY_PRESENCE
+        wanted |= {name_of(metric, region) for metric in metrics}
+    names = [name for name in presence_names(list(drawn)) if name in wanted and name in columns]
+    found = {name: summarise(columns[name], patients) for name in names}
     return {name: moments for name, moments in found.items() if moments.patients}
 
 
-def _cases(
-    values: Mapping[str, Sequence[float]], drawn: Mapping[str, Sequence[bool | None]], count: int
-) -> Iterator[tuple[Labels, Values]]:
-    dices = {name: column for name, column in values.items() if name.startswith("dice")}
-    for case in range(count):
-        labels = {region: bool(column[case]) for region, column in drawn.items() if column[case] is not None}
-        yield labels, {name: column[case] for name, column in dices.items()}
+def gains_by_presence(federated: Columns, alone: Columns, drawn: Drawn, patients: Sequence[str]) -> dict[str, Moments]:
+    """Return the sums of one model's Dice and false-positive rate minus another's, given both on the same cases."""
+    own = columns_by_presence(federated, drawn)
+    other = columns_by_presence(alone, drawn)
+    found = {GAIN + name: difference_of_means(own[name], other[name], patients) for name in BY_PRESENCE if own}
+    return {name: moments for name, moments in found.items() if moments.patients}
+
+
+def _cases(values: Columns, drawn: Drawn) -> Iterator[tuple[Labels, Values]]:
+    wanted = {name: column for name, column in values.items() if split_name(name, drawn)[0] in WHERE_PRESENT}
+    for case, row in enumerate(zip(*drawn.values(), strict=True)):
+        labels = {region: is_drawn for region, is_drawn in zip(drawn, row, strict=True) if is_drawn is not None}
+        yield labels, {name: column[case] for name, column in wanted.items()}

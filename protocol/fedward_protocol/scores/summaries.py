@@ -19,11 +19,10 @@ from fedward_protocol.scores.estimates.predictions import MOST_CLASSES
 from fedward_protocol.scores.estimates.rounding import RoundedSum
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
 from fedward_protocol.scores.marked_sizes import MarkedSizes
-from fedward_protocol.scores.presence import BY_PRESENCE
+from fedward_protocol.scores.presence import MOST_SUMS
 from fedward_protocol.wire import federation_pb2 as pb
 
 _MAX_ROUNDED = len(CLINICAL) * (MOST_REGIONS + 1)
-_MAX_PRESENCE = len(BY_PRESENCE) * (MOST_REGIONS + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +131,7 @@ class Summaries:
             raise RefusedError(Reason.BAD_METRICS, str(error)) from error
 
     def _check_presence(self) -> None:
-        if len(self.presence) > _MAX_PRESENCE or not all(map(is_metric_name, self.presence)):
+        if len(self.presence) > MOST_SUMS or not all(map(is_metric_name, self.presence)):
             raise RefusedError(Reason.BAD_METRICS, "sums of too many regions, or of one with an invalid name")
 
     def _check_marked_sizes(self) -> None:

@@ -18,6 +18,7 @@ from fedward_cli.report.paired.cases import CaseKey, ScoredCase
 from fedward_protocol.scores.known_metrics import is_quality, split_name
 from fedward_protocol.scores.presence import (
     ALL_REGIONS,
+    WHERE_PRESENT,
     Labels,
     false_positive,
     has_single_regions,
@@ -25,7 +26,7 @@ from fedward_protocol.scores.presence import (
     mean_where_present,
     name_of,
 )
-from fedward_protocol.scores.region_metrics import MEASURES, TOO_LARGE
+from fedward_protocol.scores.region_metrics import TOO_LARGE
 
 ByRun = dict[CaseKey, list[float]]
 """Each run's value for each covered case."""
@@ -59,7 +60,7 @@ class Coverage:
         self._overlap = "dice" if result.regions else metric
         self._has_sizes = bool(result.regions) and any(TOO_LARGE in runs[0].values for runs in cases.values())
         if result.regions:  # BraTS scores every region of every case
-            has_false_alarms = self._measure in MEASURES and not result.is_brats
+            has_false_alarms = self._measure in WHERE_PRESENT and not result.is_brats
         else:
             has_false_alarms = is_quality(metric) and bool(_OVERLAP.search(metric))
         for key, runs in cases.items():

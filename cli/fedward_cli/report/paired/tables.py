@@ -110,8 +110,7 @@ def _cautions(scores: Sequence[ComparedScore], counted: str) -> Iterator[str]:
     if (alarms := first.secondary) and alarms.metric == FALSE_ALARMS:
         yield (
             f"{_title(first)} covers only structures that are in the ground truth. The false-positive rate is how "
-            f"often an absent structure was predicted, in the {wording.plural(alarms.patients, counted)} lacking one. "
-            f"Each run's own report includes these errors in its {_title(first)}."
+            f"often an absent structure was predicted, in the {wording.plural(alarms.patients, counted)} lacking one."
         )
     if first.rare_classes:
         yield wording.too_rare(first.rare_classes, counted)
@@ -280,7 +279,7 @@ def _secondary(score: ComparedScore) -> str:
 def _title(score: ComparedScore) -> str:
     if score.label:
         return f"{score.metric} for {score.label}"
-    return "false-positive rate" if score.metric == FALSE_ALARMS else wording.title(score.metric)
+    return wording.title(score.metric)
 
 
 def value_text(score: ComparedScore) -> str:

@@ -28,6 +28,7 @@ from fedward_protocol.scores.estimates.mistakes import by_target
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
 from fedward_protocol.scores.estimates.rounding import with_reported_digits
 from fedward_protocol.scores.marked_sizes import MarkedSizes, protect_sizes
+from fedward_protocol.scores.presence import GAIN
 from fedward_protocol.scores.region_metrics import revealing_metrics
 from fedward_protocol.scores.shown_metrics import most_important
 from fedward_protocol.scores.summaries import Summaries
@@ -102,8 +103,8 @@ def release(
         histograms=histograms if len(histograms) <= allowance.most_classes else {},
         gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
         label_check=label_check,
-        presence=_presence(given, replace(allowance, min_cases=min_cases), plan),
         marked_sizes=marked_sizes,
+        presence=_presence(given, replace(allowance, min_cases=min_cases), plan, is_test=is_test),
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
     means |= {
@@ -118,8 +119,11 @@ def release(
     _add_unsuitable_scans(leaving, given, allowance)
 
 
-def _presence(given: Summaries, allowance: Allowance, plan: Plan) -> dict[str, Moments]:
-    return {name: given.presence[name] for name in allowance.presence_sums(plan) if name in given.presence}
+def _presence(given: Summaries, allowance: Allowance, plan: Plan, *, is_test: bool) -> dict[str, Moments]:
+    names = allowance.presence_sums(plan)
+    if not (is_test and allowance.has_gains):
+        names = [name for name in names if not name.startswith(GAIN)]
+    return {name: given.presence[name] for name in names if name in given.presence}
 
 
 def _marked_sizes(given: Summaries, regions: Collection[str], min_cases: int) -> dict[str, MarkedSizes]:

@@ -70,6 +70,19 @@ def weighted_share(shares: Sequence[tuple[Estimate, int]], biases: Sequence[floa
     return Estimate(value, max(0.0, value - below / total), min(1.0, value + above / total))
 
 
+def independent_difference(first: Estimate, second: Estimate) -> Estimate:
+    """Return the first estimate minus the second, which is of other patients; without an interval if one has none.
+
+    The intervals are combined by MOVER (Zou and Donner, 2008). For two proportions, that is Newcombe's (1998) interval.
+    """
+    value = first.value - second.value
+    if first.low is None or first.high is None or second.low is None or second.high is None:
+        return Estimate(value)
+    below = math.hypot(first.value - first.low, second.high - second.value)
+    above = math.hypot(first.high - first.value, second.value - second.low)
+    return Estimate(value, value - below, value + above)
+
+
 def correlated_mean(estimates: Sequence[Estimate], correlation: float) -> Estimate:
     """Return the mean of shares of which any two have this correlation; without an interval if one has none.
 

@@ -8,12 +8,12 @@ from tests.unit.autoconfig.classification.factories import MOBILENET, hospital, 
 from tests.unit.autoconfig.factories import named, site
 from tests.unit.operator.site.conftest import policy
 
+from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.errors import InputError
 from fedward_cli.local.request import Request
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import Resources
-from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_operator.hub.statistics import SharedData
 from fedward_operator.hub.substitutes import check_substitutes
@@ -63,10 +63,9 @@ def test_of_two_classes_the_finding_is_the_second(expected):
         (("0", "1"), None, False),
     ],
 )
-def test_a_positive_class_that_the_names_do_not_show_gets_a_warning(classes, listed, is_guessed):
-    data = {"targets": [{"name": "diagnosis", "classes": listed}]}
-    warnings = cautions({"model": {"auto": {}}, "data": data}, plan_for(hospital(*classes), data=data), None)
-    assert ["only because it sorts last" in each for each in warnings] == [True] * is_guessed
+def test_only_the_job_or_the_names_settle_the_positive_class(classes, listed, is_guessed):
+    (target,) = plan_for(hospital(*classes), data={"targets": [{"name": "diagnosis", "classes": listed}]}).data.targets
+    assert is_only_alphabetical(*target.classes) == is_guessed
 
 
 @pytest.mark.parametrize(("every", "patience"), [(1, 40), (7, 6), (20, 2), (70, 2)])

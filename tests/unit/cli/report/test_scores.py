@@ -321,9 +321,10 @@ def test_the_report_says_how_much_the_sites_differ(tmp_path):
 
 def test_sites_that_draw_different_labels_are_compared_on_a_shared_one(tmp_path):
     organ = [0.8, 0.9, 1.0]
-    north = per_case(dice=[0.4, 0.45, 0.5], dice_organ=organ, dice_cyst=[0, 0, 0])
+    north = per_case(dice=[0.4, 0.45, 0.5], dice_organ=organ, dice_cyst=[0, 0, 0], sensitivity_organ=organ)
+    south = per_case(dice=organ, dice_organ=organ, sensitivity_organ=organ)
     data = {"dataset": "scans", "regions": {"organ": ["organ"], "cyst": ["cyst"]}}
-    ended(tmp_path, {"north": north, "south": per_case(dice=organ, dice_organ=organ)}, model={"network": {}}, data=data)
+    ended(tmp_path, {"north": north, "south": south}, model={"network": {}}, data=data)
     for text in texts(tmp_path)[1:]:
         assert "beyond chance, is 0 %" in text
     assert {each.label for each in read_result(tmp_path).heterogeneity} == {"organ"}

@@ -1,7 +1,6 @@
 """Results by subgroup, from the sites' single cases through a real gateway to result, report, card and review."""
 
-from dataclasses import replace
-from datetime import UTC, datetime
+import re
 
 import numpy as np
 import pytest
@@ -27,14 +26,10 @@ from tests.unit.operator.site.conftest import policy
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.jobs.subgroups import subgroup_warnings
-from fedward_cli.records import Result, Segmentation
-from fedward_cli.records.scores import SubgroupScore
-from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.study.review import review
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.parsing.yaml_text import dump_all
-from fedward_protocol.tasks import SEGMENTATION, TASKS
 
 __all__ = ["hub", "make_site", "model", "site"]
 
@@ -103,8 +98,7 @@ async def test_the_dice_of_a_subgroup_is_that_of_the_sites_cases(site, tmp_path,
         assert (score.value, score.low, score.high) == pytest.approx(expected, abs=1e-5)
         assert (score.patients, score.sites) == (len(dice), ("north", "south"))
     for text in texts(out)[1:]:
-        assert 'The weakest subgroup with a score is "sex: male": Dice 0.500' in text
-        assert "Its 95% CI lies below that of female" in text
+        assert "sex: male 17 2 of 2 0.500" in text
     assert [row["subgroup"] for row in read_csv(out / "tables/subgroups.csv")] == ["female", "male"]
 
 
@@ -131,7 +125,7 @@ async def test_a_classifiers_figures_are_those_of_the_sites_cases(site, tmp_path
             assert (share.low, share.high) == pytest.approx(tuple(right.proportion_ci(method="wilson")))
 
 
-async def test_a_group_whose_positive_cases_the_threshold_misses_is_named_although_its_auc_is_high(site, tmp_path):
+async def test_a_group_whose_positive_cases_the_threshold_misses_shows_although_its_auc_is_high(site, tmp_path):
     labels = np.arange(80) % 2
     is_male = np.arange(80) < 40
     probabilities = np.where(is_male, 0.1 + 0.1 * labels, 0.1 + 0.4 * labels)
@@ -142,9 +136,7 @@ async def test_a_group_whose_positive_cases_the_threshold_misses_is_named_althou
     assert [score_of(result, sex, "sensitivity").value for sex in SEX["sex"]] == [0.95, 0]
     assert [each.value for each in result.scores if (each.metric, each.site) == ("sensitivity", "")] == [19 / 40]
     for text in texts(tmp_path / "out")[1:]:
-        assert 'The weakest subgroup with a score is "sex: female": AUC 0.950' in text
-        assert 'worse for "sex: male", which an AUC can hide: sensitivity 0.000' in text
-        assert text.count("the model is worse for") == 1
+        assert re.search(r"sex: male minus female \+0.050 \(.*?\) -0.950 \(-0.991 to -0.7", text)
         assert "are interpolated" not in text
 
 
@@ -157,7 +149,7 @@ async def test_a_noisy_share_between_two_thresholds_has_a_mark_and_a_bound(site,
         assert "That adds an error of at most 0." in text
 
 
-async def test_a_small_difference_is_not_called_one_and_missing_sites_are_named(site, tmp_path):
+async def test_missing_sites_are_named(site, tmp_path):
     sites = {
         "east": segmentations(0, 9, 9, 0),
         "north": segmentations(0, 8, 8, 0.02),
@@ -167,7 +159,6 @@ async def test_a_small_difference_is_not_called_one_and_missing_sites_are_named(
 
     assert {each.sites for each in result.subgroups} == {("north",)}
     for text in texts(tmp_path / "out")[1:]:
-        assert "the difference may be due to chance" in text
         assert "1 of 3" in text
         assert "Some figures leave out sites" in text
 
@@ -183,7 +174,7 @@ async def test_noisy_subgroups_are_close_to_the_exact_ones_and_marked(site, tmp_
     """The limits are more than six deviations of the noise."""
     result, _ = await run(site, tmp_path / "dice", {"north": segmentations(0, 300, 300, 0.3)}, epsilon=8)
     assert [each.value for each in result.subgroups] == pytest.approx([0.8, 0.5], abs=0.03)
-    assert "about" in texts(tmp_path / "dice")[2].partition("weakest subgroup")[2]
+    assert "about" in texts(tmp_path / "dice")[2].partition("by subgroup")[2]
 
     result, rows = await run(site, tmp_path / "auc", {"north": predictions(0, 1800)}, epsilon=8)
     for sex in SEX["sex"]:
@@ -232,24 +223,14 @@ def test_a_run_warns_of_an_unlisted_column_and_of_other_words_in_a_table(tmp_pat
     assert misspelt.startswith("north: 1 of 4 cases are in no subgroup")
 
 
-def test_of_an_error_the_highest_value_is_the_weakest(monkeypatch):
-    monkeypatch.setitem(TASKS, "segmentation", replace(SEGMENTATION, default_metric="hd95"))
-    common = {"split": "test", "metric": "hd95", "column": "sex", "sites": ("north",), "patients": 20}
-    scores = [
-        SubgroupScore(subgroup=sex, value=value, low=value - 1, high=value + 1, **common)
-        for sex, value in {"female": 9, "male": 3}.items()
-    ]
-    record = Segmentation(regions=("liver",))
-    result = Result(
-        state="Completed",
-        name="job",
-        started_at=datetime.now(UTC),
-        rounds_planned=1,
-        segmentation=record,
-        subgroups=scores,
-    )
+async def test_the_difference_of_two_sensitivities_has_newcombes_interval(site, tmp_path):
+    """Example (a) of Newcombe (1998), "Interval estimation for the difference between independent proportions"."""
+    found = np.concatenate([np.arange(80) < 48, np.arange(70) < 56, np.zeros(20)])
+    sex = ["female"] * 80 + ["male"] * 70 + ["female", "male"] * 10
+    scores = grouped(classified(0.1 + 0.8 * found, np.arange(170) < 150), sex=sex)
+    await run(site, tmp_path / "out", {"north": scores})
 
-    (section,) = subgroup_sections(result)
-
-    assert section.weakest.startswith('The weakest subgroup with a score is "sex: female"')
-    assert "lies above that of male" in section.weakest
+    rows = read_csv(tmp_path / "out/tables/subgroups.csv")
+    (row,) = (row for row in rows if (row["metric"], row["reference"]) == ("sensitivity", "female"))
+    figures = [float(row[name]) for name in ("difference", "difference_low", "difference_high")]
+    assert figures == pytest.approx([0.2, 0.0524, 0.3339], abs=1e-4)

@@ -21,7 +21,7 @@ from fedward_protocol.plan import Model, Network, Training
 
 GOOD = {"dice": 0.8, "dice_liver": 0.9, "dice_cyst": 0.7, "too_large": 0.1, "too_many_pieces": 0.2}
 FINDINGS = {
-    "dice_cyst": (0.05, "The model largely fails to detect cyst (Dice 0.050) in the validation cases."),
+    "dice_cyst": (0.05, "The model largely fails to detect cyst (mixed Dice 0.050) in the validation cases."),
     "too_large": (0.5, "In the validation cases, 50 % of the structures are predicted over 2 times as large"),
     "too_many_pieces": (0.75, "In the validation cases, 75 % of the structures are predicted in far more pieces"),
 }
@@ -80,7 +80,7 @@ def test_a_weakness_needs_three_patients(patients, poor, tmp_path):
 @pytest.mark.parametrize("other", ["external", "test"])
 def test_another_split_does_not_hide_the_advice_from_the_validation(other, tmp_path):
     for text in texts(tmp_path, GOOD, scores=scores(other, "dice_cyst") + scores("validation", "dice_cyst")):
-        assert f"(Dice 0.050) in the {other} cases" in text
+        assert f"(mixed Dice 0.050) in the {other} cases" in text
         assert FINDINGS["dice_cyst"][1] in text
         assert text.count("add rounds") == 1
 
@@ -135,7 +135,7 @@ def test_a_distance_has_its_unit_unless_a_program_reports_it(dimensions, traits,
     north = runs.site_results(("north",), 6, metrics=metrics, traits=(traits[0],))
     south = runs.site_results(("south",), 6, metrics=metrics, traits=(traits[1],))
     for text in texts(tmp_path, {}, segmentation=task, sites=(*north, *south))[1:]:
-        assert set(re.findall(r"(?<!<b>)HD95(?: in (mm or px|mm|px))?", text)) == {unit}
+        assert set(re.findall(r"(?<!<b>)(?<!overall )HD95(?: in (mm or px|mm|px))?", text)) == {unit}
         assert (f"surface Dice at 1 {unit}" in text) == bool(unit)
         assert ("without a spacing" in text) == (unit == "mm or px")
 
@@ -143,10 +143,10 @@ def test_a_distance_has_its_unit_unless_a_program_reports_it(dimensions, traits,
 def test_clinical_scores_are_shown_beside_the_others(tmp_path):
     values = GOOD | {"hd95": 3.0, "sensitivity": 0.611, "sensitivity_cyst": 0.522, "precision": 0.733}
     summary, report, card = texts(tmp_path, values)
-    assert re.search(r"sensitivity +0.611.*\n +precision +0.733", summary)
+    assert re.search(r"sensitivity +0.611.*\n +mixed precision +0.733", summary)
     assert "0.522" in report
-    assert "| site | scored on | Dice | HD95 in mm |" in card
-    assert "| label | scored on | Dice |\n" in card
+    assert "| site | scored on | mixed Dice | mixed HD95 in mm |" in card
+    assert "| label | scored on | mixed Dice |\n" in card
     assert "| cyst | 0.522" in card
 
 

@@ -42,3 +42,22 @@ def test_a_missed_region_and_a_rounded_spacing():
     cube = np.pad(np.ones((4, 4, 4), bool), 2)
     assert surface_dice(cube, np.zeros_like(cube), (1, 1, 1), 1) == 0
     assert surface_dice(cube, np.roll(cube, 1, 0), (1.0000001, 1, 1), 1) == 1
+
+
+@pytest.mark.parametrize("zoom", [1, 3, 6])
+def test_distances_in_pixels_do_not_depend_on_the_images_resolution(zoom):
+    truth = np.pad(np.ones((10, 10, 1), bool), ((4, 18), (4, 10), (0, 0)))
+    masks = [mask.repeat(zoom, 0).repeat(zoom, 1) for mask in (truth, np.roll(truth, 3, 0), truth & False)]
+
+    def hd95(prediction):
+        return score_regions(["organ"], [("organ", masks[0], prediction)], (1, 1, 1), pixel_grid=(32, 24))["hd95"]
+
+    assert hd95(masks[1]) == 3
+    assert hd95(masks[2]) == 40, "a miss gets the diagonal"
+
+
+def test_a_lesion_below_one_resized_pixel_is_not_lost():
+    speck = np.zeros((64, 64, 1), bool)
+    speck[20, 20] = True
+    masks = [("organ", speck, np.roll(speck, 16, 1))]
+    assert score_regions(["organ"], masks, (1, 1, 1), pixel_grid=(8, 8))["hd95"] == 2

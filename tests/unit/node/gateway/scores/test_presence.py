@@ -1,53 +1,22 @@
 """The Dice of the cases that have a region, and the false-positive rate of the others, from trainer to report."""
 
-from dataclasses import replace
-from statistics import fmean
-
-import numpy as np
 import pytest
 from scipy.stats import binomtest
+from tests.unit.node.drawn_lines import CLEAR, DICE, ILL, MARKED, scored
 from tests.unit.node.scoring import new_job, released, trainers_evaluation
 
-import fedward
 from fedward_cli.observation.evaluations import evaluations_of, gaps
 from fedward_cli.observation.observe import History
 from fedward_cli.records import SiteResult
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means
 from fedward_cli.records.site_evaluation import SiteEvaluation
-from fedward_imaging.segmentation.clinical_scores import scores_of_case, scores_of_region
-from fedward_imaging.segmentation.excess import Excess
-from fedward_imaging.segmentation.mask_pair import MaskPair
-from fedward_imaging.segmentation.scores import score_regions
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.scores.evaluations import release
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.scores.presence import BY_PRESENCE
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
-
-# Each case is the lengths of a drawn and of a predicted line, which start at the same pixel.
-ILL = [(10, predicted) for predicted in (4, 6, 7, 8, 12, 14)]
-DICE = fmean(2 * min(case) / sum(case) for case in ILL)
-MARKED = (0, 3)
-CLEAR = (0, 0)
-
-
-def scored(patients=None, is_test=True, **regions):
-    rows = []
-    for case in zip(*regions.values(), strict=True):
-        masks = dict(zip(regions, np.arange(20)[:, None, None] < np.array(case)[..., None, None, None], strict=True))
-        row = score_regions(list(regions), [(name, *pair) for name, pair in masks.items()], (1, 1, 1))
-        excess = Excess()
-        for pair in masks.values():
-            excess.add(*pair)
-        if is_test:
-            row |= scores_of_case({name: scores_of_region(MaskPair(*pair)) for name, pair in masks.items()})
-        rows.append(row | excess.shares())
-    values = {name: [row.get(name, np.nan) for row in rows] for name in sorted(set().union(*rows))}
-    single = fedward.per_case(values, cases=range(len(rows)), patients=patients or range(len(rows))).single
-    drawn = {name: [length > 0 for length, _ in cases] for name, cases in regions.items()}
-    return fedward.Scores(replace(single, drawn=drawn))
 
 
 def at_the_hub(site, min_cases=1, patients=None, is_test=True, limits=None, **regions):
@@ -99,7 +68,7 @@ async def test_a_false_positive_in_one_region_does_not_lower_the_dice_of_another
     regions = ("liver", "tumour")
     assert [each.value for each in figures(regions, north=north).values()] == pytest.approx([DICE, 1 / 3])
     assert list(figures(regions, label="tumour", north=north)) == ["false_alarms"]
-    assert not figures(regions, label="liver", north=north)
+    assert list(figures(regions, label="liver", north=north)) == ["dice_present"]
 
 
 async def test_healthy_controls_add_only_to_the_false_positive_rate(site):
@@ -118,8 +87,8 @@ async def test_healthy_controls_leave_no_gap_in_the_scores(site, marked):
     assert list(gaps(site.plan, found, ["tumour"])) == before
 
 
-async def test_a_study_in_which_everybody_has_the_region_has_neither_figure(site):
-    assert not figures(north=at_the_hub(site, tumour=ILL))
+async def test_a_study_in_which_everybody_has_the_region_has_no_false_positive_rate(site):
+    assert list(figures(north=at_the_hub(site, tumour=ILL))) == ["dice_present"]
 
 
 async def test_min_cases_hides_a_single_false_positive_and_leaves_no_biased_mean(site):
@@ -144,12 +113,8 @@ async def test_only_sums_of_the_jobs_regions_leave_and_are_audited(site):
 
     left = await released(site, sent)
 
-    assert set(left.summaries.presence) == {
-        "dice_present",
-        "dice_present_tumour",
-        "false_alarms",
-        "false_alarms_tumour",
-    }
+    metrics = ("dice_present", "false_alarms", "hd95_present", "surface_dice_present", "precision_present")
+    assert set(left.summaries.presence) == {*metrics, *(f"{metric}_tumour" for metric in metrics)}
     assert site.audit.of("evaluation")[0]["presence"].keys() == set(left.summaries.presence)
 
 

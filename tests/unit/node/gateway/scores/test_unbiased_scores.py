@@ -110,7 +110,7 @@ async def test_two_definitions_of_a_lesion_are_never_averaged(site):
         site, clinically_scored(sensitivity=[0.8] * 5, lesion_sensitivity=[1] * 5, false_lesions=[1] * 5)
     )
     earlier = of_version_0_9(today)
-    assert set(overall(north=today, south=earlier)) == {"dice", "hd95", "sensitivity"}
+    assert set(overall(north=today, south=earlier)) == {"dice", "dice_present", "hd95", "hd95_present", "sensitivity"}
     assert overall(north=today, south=today)["false_lesions"].lesion_definition == 1
     assert overall(north=earlier, south=earlier)["false_lesions"].lesion_definition is None
 
