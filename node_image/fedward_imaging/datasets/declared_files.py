@@ -20,6 +20,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Sequence, Set
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -33,7 +34,7 @@ from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import is_plain, mentions_split, split_of
 from fedward_imaging.datasets.splits.lists.contents import find_damage
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.table import TableError, first_cells, is_table
+from fedward_imaging.datasets.tables.table import TableError, TableFile, first_cells, is_table
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables, table_in
 from fedward_imaging.datasets.tables.workbooks import LargeWorkbookError, WorkbookError, read_sheets
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
@@ -121,7 +122,7 @@ def read_declared_files(snapshot: Snapshot) -> DeclaredFiles:
         found = replace(found, has_unread_patients=True)
     if not description.tables:
         found = _with_label_tables(found, snapshot, files, description)
-    return _with_unopened_lists(found, snapshot.root, files, description)
+    return _with_unopened_lists(found, snapshot, files, description)
 
 
 def read_own_description(path: Path, needed: Collection[str] = ()) -> Description | None:
@@ -134,10 +135,10 @@ def read_own_description(path: Path, needed: Collection[str] = ()) -> Descriptio
 
 
 def _read_unless_foreign(snapshot: Snapshot, path: Path, keys: Set[str]) -> Description | None:
-    _check_opens(path)
     try:
         return snapshot.read(read_description, path)
     except RefusedError:
+        _check_opens(path)
         if not _is_of_another_program(path, keys):
             raise
     return None
@@ -147,6 +148,15 @@ def _check_opens(path: Path, reason: Reason = Reason.DATASET_FORMAT_UNKNOWN, tit
     """Refuse a declaration that cannot be opened. Outside the site it is called `title`, if that is given."""
     if cause := why_unopened(path):
         raise ExplainedError(reason, f"{title or path.name} {cause}", f"{path.name} {cause}", RESTORE)
+
+
+def _check_table_opens(snapshot: Snapshot, path: Path, title: str = "") -> None:
+    """Call `_check_opens`, but spare a table that can be read a second opening."""
+    if path.is_file():  # opening a pipe would block
+        with suppress(RefusedError):  # the snapshot keeps the error for whoever needs the table
+            snapshot.read(TableFile, path)
+    if not snapshot.has_read(path):
+        _check_opens(path, title=title)
 
 
 def _read_description(snapshot: Snapshot, files: Sequence[Path]) -> tuple[Description, tuple[Path, ...]]:
@@ -244,7 +254,7 @@ def _read_named_tables(snapshot: Snapshot, description: Description, files: Sequ
     names = [description.mask_column or "mask", *description.columns.values()]
     for key, tables in (("labelTable", description.tables), ("caseTable", description.case_tables)):
         for path in declared_tables(files, description, tables, key):
-            _check_opens(path, title=f'the "{key}" of {DESCRIPTION}')
+            _check_table_opens(snapshot, path, f'the "{key}" of {DESCRIPTION}')
             headings += table_in(snapshot, path, names if key == "caseTable" else names[1:]).columns
     return headings
 
@@ -254,7 +264,7 @@ def _with_label_tables(
 ) -> DeclaredFiles:
     """Parse the tables that are named like labels.csv. One that evidently declares no patient or split may fail."""
     for path in named_tables(files):
-        _check_opens(path)
+        _check_table_opens(snapshot, path)
         try:
             headings = table_in(snapshot, path, list(description.columns.values())).columns
         except TableError as error:
@@ -287,18 +297,18 @@ def _has_cells(workbook: Path) -> bool:
 
 
 def _with_unopened_lists(
-    found: DeclaredFiles, root: Path, files: Sequence[Path], description: Description
+    found: DeclaredFiles, snapshot: Snapshot, files: Sequence[Path], description: Description
 ) -> DeclaredFiles:
     """Refuse or record each further table or list that cannot be opened."""
     unopened = []
     are_tables_searched = not (description.tables or named_tables(files))
-    for path in _lists_among(root, files):
+    for path in _lists_among(snapshot.root, files):
         if (suspect := suspect_of(path)) and suspect.kind is Kind.EXCLUSIONS:
             _check_exclusions(suspect)
             found = replace(found, has_exclusions=True)
         if path.suffix.lower() == ".xlsx" and is_named_for_consent(path):
             _check_consent(path)
-        cause = why_unopened(path)
+        cause = "" if snapshot.has_read(path) else why_unopened(path)
         if not cause:
             _check_size(path)
             if is_table(path) and path.stat().st_size > MAX_TABLE_BYTES:

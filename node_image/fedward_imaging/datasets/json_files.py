@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from fedward_protocol.datasets.unopened import UnopenedError, open_declaration
 from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.parsing.text import NotTextError, decode_text
 from fedward_protocol.reasons import Reason, RefusedError
@@ -15,15 +16,13 @@ MOST_BYTES = 32 << 20
 def read_text(path: Path, reason: Reason, most_bytes: int = MOST_BYTES) -> str:
     """Read a text file of at most `most_bytes`, or raise a `RefusedError` with `reason`."""
     try:
-        if not path.is_file():
-            raise FileNotFoundError
-        if path.stat().st_size > most_bytes:
-            raise RefusedError(reason, f"{path.name} is larger than the limit of {most_bytes >> 20} MiB", "shorten it")
-        return decode_text(path.read_bytes())
-    except OSError as error:
-        cause = f"{path.name} cannot be opened ({type(error).__name__})"
-        remedy = "make it a readable file"
-        raise RefusedError(reason, cause, remedy) from error
+        with open_declaration(path) as file:
+            if path.stat().st_size > most_bytes:
+                cause = f"{path.name} is larger than the limit of {most_bytes >> 20} MiB"
+                raise RefusedError(reason, cause, "shorten it")
+            return decode_text(file.read())
+    except UnopenedError as error:
+        raise RefusedError(reason, f"{path.name} {error}", "make it a readable file") from error
     except NotTextError as error:
         raise RefusedError(reason, f"{path.name} {error}", "restore it, or save it as UTF-8") from None
 

@@ -37,6 +37,7 @@ class Snapshot:
     layout: str = "auto"
     _assumed: Description | None = field(default=None, repr=False)
     _contents: dict[Hashable, Any] = field(default_factory=dict, repr=False)
+    _readable: set[Path] = field(default_factory=set, repr=False)
 
     @classmethod
     def take(cls, root: Path, layout: str = "auto") -> Snapshot:
@@ -90,11 +91,16 @@ class Snapshot:
         if key not in self._contents:
             try:
                 self._contents[key] = reader(path, *arguments)
+                self._readable.add(path)
             except RefusedError as refused:
                 self._contents[key] = refused
         if isinstance(self._contents[key], RefusedError):
             raise self._contents[key]
         return cast("_Content", self._contents[key])
+
+    def has_read(self, path: Path) -> bool:
+        """Return whether some reader has read a file without an error."""
+        return path in self._readable
 
     def without(self, ignored: Collection[Path]) -> Snapshot:
         """Return the folder as if it lacked some files."""

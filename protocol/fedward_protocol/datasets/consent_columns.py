@@ -13,7 +13,7 @@ from pathlib import Path
 
 from fedward_protocol.datasets import name_index
 from fedward_protocol.datasets.opt_out_files import OPT_OUT, SIMILAR
-from fedward_protocol.datasets.unopened import why_unopened
+from fedward_protocol.datasets.unopened import UnopenedError, open_declaration
 from fedward_protocol.parsing.rows import (
     HEAD_LINES,
     MAX_TABLE_BYTES,
@@ -70,9 +70,10 @@ def find_dissent(path: Path) -> Dissent | None:
     A file that cannot be read to its end counts too, if its name or its header shows that it is about consent.
     """
     is_named = is_named_for_consent(path)
-    if cause := why_unopened(path):
-        return Dissent(cause, is_damage=True) if is_named else None
-    head = _read_head(path)
+    try:
+        head = _read_head(path)
+    except UnopenedError as error:
+        return Dissent(str(error), is_damage=True) if is_named else None
     if not (_AGREEMENT.search(head) or _REFUSAL.search(head)):
         return None
     if path.stat().st_size > MAX_TABLE_BYTES:
@@ -96,7 +97,7 @@ def find_dissent(path: Path) -> Dissent | None:
 
 def _read_head(path: Path) -> str:
     """Return a table's text at least to the end of the lines among which its header lies."""
-    with path.open("rb") as file:
+    with open_declaration(path) as file:
         content = file.read(_HEAD_NBYTES)
         while not _has_whole_head(content) and (more := file.read(len(content))):
             content += more

@@ -229,7 +229,7 @@ def _best_pairing(
     declared = tuple(description.channels.values())
     pairings = []
     for channels in [declared] if declared else dict.fromkeys([guess_channels(scans), ("image",)]):
-        cases = [case for case in group_scans(scans, channels, root) if case.images]
+        cases = [case for case in group_scans(scans, channels, root, description) if case.images]
         files = tuple(case.files[0] for case in cases)
         spellings = dict.fromkeys([tuple(named_path(path, channels) for path in files), files])
         for paths in spellings:

@@ -59,7 +59,7 @@ def find_scans_of_any_layout(
     if known and scans:
         tested = [replace(case, label=None, masks={}, split=Split.TEST) for case in known.test_cases if case.images]
         used = {path for case in (*known.cases, *known.test_cases) for path in case.files}
-        others = group_scans([path for path in images if path not in used], known.channels, root)
+        others = group_scans([path for path in images if path not in used], known.channels, root, description)
         folder = CaseTable(snapshot, known.format, tuple(scans), known.channels, {}, test_cases=(*tested, *others))
         folder = replace(folder, unused={path: Unused.MASK for case in known.cases for path in case.files})
     elif images:
@@ -84,7 +84,7 @@ def _loose_scans(snapshot: Snapshot, images: Sequence[Path], tables: Sequence[Ta
     scans = chosen_scans(root, scans, description)
     named = [cell for table in tables for row in table.rows for cell in row.cells]
     channels = tuple(description.channels.values()) or guess_channels(scans, named)
-    cases = group_scans(scans, channels, root)
+    cases = group_scans(scans, channels, root, description)
     notices = finding_about(
         [case.name for case in cases] if not description.channels and are_perhaps_frames(cases) else [],
         Code.CHANNELS_ASSUMED,

@@ -96,12 +96,15 @@ def _as_first_channel(scan: Case) -> Case:
     return scan
 
 
-def group_scans(files: Sequence[Path], channels: Sequence[str], root: Path | None = None) -> list[Case]:
+def group_scans(
+    files: Sequence[Path], channels: Sequence[str], root: Path | None = None, followed: Description | None = None
+) -> list[Case]:
     """Group image files into scans, each with one file for all channels or a file per channel, and a distinct name.
 
     A dataset.json below the dataset's folder `root` numbers the channels of the scans below it, as in `find_scans`.
+    `followed` is the dataset's own.
     """
-    return with_distinct_names(_scans(without_unpacked(files), channels, root=root))
+    return with_distinct_names(_scans(without_unpacked(files), channels, root=root, followed=followed))
 
 
 def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
@@ -175,13 +178,14 @@ def _scans(
     channels: Sequence[str],
     descriptions: ScanDescriptions | None = None,
     root: Path | None = None,
+    followed: Description | None = None,
 ) -> list[tuple[Path, Case]]:
     channels = list(map(plain_channel, channels))
     groups: dict[Path, list[_Part]] = defaultdict(list)
     for path in files:
         scan, channel = _split_name(path, channels)
         groups[scan].append((channel, path))
-    beside = cache(partial(_numbering, channels=channels, root=root))
+    beside = cache(partial(_numbering, channels=channels, root=root, followed=followed))
     described = cache(partial(_described_numbering, channels=channels))
     found = []
     for scan, parts in groups.items():
@@ -302,12 +306,15 @@ def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | 
     return path, None
 
 
-def _numbering(folder: Path, channels: Sequence[str], root: Path | None) -> Mapping[int, str]:
+def _numbering(
+    folder: Path, channels: Sequence[str], root: Path | None, followed: Description | None
+) -> Mapping[int, str]:
     further = [parent for parent in folder.parent.parents if root in parent.parents]
     for parent in (folder, folder.parent, *further):
         if not is_present(parent / DESCRIPTION):
             continue
-        description = read_own_description(parent / DESCRIPTION, CHANNEL_KEYS)
+        is_followed = followed is not None and followed.path == parent / DESCRIPTION
+        description = followed if is_followed else read_own_description(parent / DESCRIPTION, CHANNEL_KEYS)
         if description and not set(channels).isdisjoint(description.channels.values()):
             return description.channels
     return dict(enumerate(channels))

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Labels, Legend
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.legend.declared import BACKGROUND, declaration, numbered, read_declared
@@ -230,7 +231,7 @@ def _palette_notices(given: Legends, summaries: Mapping[Path, Summary], legend: 
     return finding_about(names, Code.PALETTES_DIFFER, f"{message}; the indices decide", remedy, line)
 
 
-def declaration_of(given: Legends) -> dict[str, Any]:
+def declaration_of(given: Legends | CaseTable) -> dict[str, Any]:
     """Return the "labels" field of dataset.json with which any subset of the cases gets the whole dataset's labels.
 
     If an annotation tool's file explains the masks' colours or numbers, the subset still needs that file.

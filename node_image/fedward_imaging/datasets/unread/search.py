@@ -107,7 +107,7 @@ def unread_description_notices(root: Path, files: Sequence[Path], followed: Desc
     names = []
     for suspect in _suspects(root, files):
         with suppress(UnreadableError):
-            if suspect.kind is Kind.DESCRIPTION:
+            if suspect.kind is Kind.DESCRIPTION and suspect.path != followed.folder / DESCRIPTION:
                 keys = own_keys() | {"patients", "undrawn", "targets"} if suspect.is_certain else own_keys()
                 if keys & _further_keys(read_plain_text(suspect.path), followed.document):
                     names.append(relative_path(root, suspect.path))
