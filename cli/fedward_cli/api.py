@@ -35,6 +35,7 @@ from fedward_cli.local.request import Request
 from fedward_cli.local.run import run_local, run_training
 from fedward_cli.prediction.results import PatientPrediction, PredictedClass, PredictedRegion, Prediction, Predictions
 from fedward_cli.records import REPORT, RESULT, ComparedScore, Result, read_result, read_rounds, scores_of
+from fedward_cli.report.content import Report
 from fedward_cli.report.data import overall_curves
 from fedward_cli.report.paired.tables import notes_on, summary_parts, tables_of
 from fedward_cli.report.table import Table
@@ -127,15 +128,16 @@ class Run:
             if mean.value is not None
         ]
 
-    def _opened(self) -> runs.Run:
-        return runs.Run(self.folder, self.result)
+    def _content(self) -> Report:
+        return Report.of(runs.Run(self.folder, self.result))
 
     def __str__(self) -> str:
-        return _as_text(summary.whole_summary(self._opened()))
+        return _as_text(summary.whole_summary(self._content()))
 
     def _repr_html_(self) -> str:
-        printed = list(findings(self._opened())) if self._has_printed_cautions else []
-        return as_html(summary.whole_summary(self._opened()), printed)
+        content = self._content()
+        printed = list(findings(content)) if self._has_printed_cautions else []
+        return as_html(summary.whole_summary(content), printed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +197,7 @@ class RunFailedError(RuntimeError):
     """A run has failed; `run` has its results so far."""
 
     def __init__(self, failed: Run) -> None:
-        super().__init__("\n".join(summary.problems(runs.Run(failed.folder, failed.result))).removeprefix("error: "))
+        super().__init__("\n".join(summary.problems(failed._content())).removeprefix("error: "))
         self.run = failed
 
 
@@ -313,7 +315,8 @@ def _run_job(job: JobFile, out: Path | None, *, quiet: bool) -> Run:
     finished = Run(folder.resolve(), result)
     if result.state != "Completed":
         raise RunFailedError(finished)
-    for line in [*summary.headlines(result), *summary.problems(runs.Run(folder, result), view.printed)]:
+    content = Report.of(runs.Run(folder, result))
+    for line in [*summary.headlines(content), *summary.problems(content, view.printed)]:
         view.say(line)
     return replace(finished, _has_printed_cautions=not quiet)
 

@@ -84,14 +84,15 @@ def report(
 
 def _summarise(folder: Path) -> None:
     """Print the scores and findings of a fetched job, as a local run does when it ends."""
+    from fedward_cli.report.content import Report
     from fedward_cli.runs import Run
     from fedward_cli.terminal import summary
     from fedward_cli.terminal.cautions import findings
 
-    run = Run.open(folder)
-    for line in summary.scores(run):
+    report = Report.of(Run.open(folder))
+    for line in summary.scores(report):
         typer.echo(printable(line))
-    for line in findings(run):
+    for line in findings(report):
         warn(line)
 
 

@@ -255,14 +255,15 @@ def _save(job: JobFile, file: Path, *, has_own_policies: bool) -> None:
 
 def _summarise(result: Result, folder: Path, printed: list[str]) -> int:
     """Print how a run ended, and return the exit code."""
+    from fedward_cli.report.content import Report
     from fedward_cli.runs import Run
     from fedward_cli.terminal import summary
 
-    run = Run(folder, result)
-    for line in summary.scores(run):
+    report = Report.of(Run(folder, result))
+    for line in summary.scores(report):
         typer.echo(printable(line))
-    for line in summary.problems(run, printed):
+    for line in summary.problems(report, printed):
         warn(line)
-    for line in summary.next_steps(run):
+    for line in summary.next_steps(report):
         typer.echo(printable(line))
     return {"Stopped": INTERRUPTED, "Failed": FAILED}.get(result.state, 0)

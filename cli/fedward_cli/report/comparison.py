@@ -20,13 +20,13 @@ from fedward_cli.report import charts, wording
 from fedward_cli.report.evaluated import evaluated_datasets, evaluated_model
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.joined_folds import ALL_FOLDS, JoinedFolds
-from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.continued import have_common_origin
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.report.paired.tables import INTERVALS, SplitTables, notes_on, tables_of, write_scores
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
+from fedward_cli.report.settings import settings_of
 from fedward_cli.report.spreadsheets import write_scores_by_run
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.runs import Run

@@ -13,10 +13,10 @@ from fedward_cli.records.overall_figures import has_overall_figure
 from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_cli.report import wording
-from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition
 from fedward_cli.report.scoreboard import OF_PATIENTS, scoreboard
 from fedward_cli.report.screening import table_of
+from fedward_cli.report.settings import settings_of
 from fedward_cli.report.site_classes import SiteClasses, scored_classes
 from fedward_cli.report.table import Table
 from fedward_protocol.scores.estimates.histograms import Histogram

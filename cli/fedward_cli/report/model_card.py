@@ -2,29 +2,19 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 
 from fedward_autoconfig.training.methods import RULES_WITHOUT_A_MEAN
 from fedward_cli.folders.model_history import unfitted_sites_by_job
-from fedward_cli.folders.run import plan_fields
 from fedward_cli.records import MODEL_CARD
-from fedward_cli.report import data, guarantees
-from fedward_cli.report.evaluated import run_title
-from fedward_cli.report.findings import findings_of
-from fedward_cli.report.missing_channels import missing_channels
-from fedward_cli.report.paired.tables import baseline_tables
-from fedward_cli.report.prediction_checks import prediction_checks
+from fedward_cli.report import guarantees
+from fedward_cli.report.content import Report
 from fedward_cli.report.rendering import render
-from fedward_cli.report.score_caveats import limits, unit_notes
-from fedward_cli.report.scoreboard import SplitScores
-from fedward_cli.report.site_classes import site_classes
-from fedward_cli.report.study import study_section, with_local_training_sizes
-from fedward_cli.report.subgroups import subgroup_sections
+from fedward_cli.report.score_caveats import unit_notes
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import healthy_share
 from fedward_cli.runs import Run
-from fedward_cli.tasks import shown_normalization, unused_fields
+from fedward_cli.tasks import unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.traits import Trait
@@ -50,19 +40,17 @@ _BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "d
 """The settings that the card lists only for built-in tasks, because other programs may ignore them."""
 
 
-def write_model_card(run: Run, board: list[SplitScores]) -> None:
+def write_model_card(report: Report) -> None:
     """Write `model-card.md` into the run's folder. It contains neither pictures nor paths."""
-    result, records, baselines = run.result, run.rounds, run.baselines
-    settings = settings_of(run)
+    run, result = report.run, report.result
     wanted = _METHOD + _BUILT_IN_METHOD if result.is_built_in else _METHOD
-    method = {name: value for name, value in settings.items() if name.startswith(wanted)}
+    method = {name: value for name, value in report.settings.items() if name.startswith(wanted)}
     if run.is_linear_head and method.get("aggregation.algorithm") == "FedAvg":
         del method["aggregation.algorithm"]  # it only carries the gradients, as a note says
-    filters = data.filters(records)
     privacy = [
         [
             site.name,
-            ", ".join(filters.get(site.name, ())) or "none",
+            ", ".join(report.filters.get(site.name, ())) or "none",
             f"{site.spent_epsilon:.3g}" if site.spent_epsilon else UNKNOWN,
             guarantees.guarantee(site, result),
         ]
@@ -70,23 +58,14 @@ def write_model_card(run: Run, board: list[SplitScores]) -> None:
     ]
     text = render(
         "model-card.md.jinja",
+        report=report,
         result=result,
-        title=run_title(run),
-        board=board,
-        compared=baseline_tables(baselines.shown, result) if baselines else [],
-        subgroups=list(subgroup_sections(result)),
-        missing_channels=list(missing_channels(result, board, records)),
-        prediction_checks=list(prediction_checks(run, board)),
-        study=study_section(with_local_training_sizes(run), board, settings),
         is_fitted_anew=bool(run.is_linear_head and result.model and result.model.round),
         unfitted_ancestors=_unfitted_ancestors(run),
         method=Table(["setting", "value"], list(method.items())),
         notes=list(_method_notes(run)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
-        task_notes=guarantees.task_notes(run),
-        findings=findings_of(run),
-        classes=site_classes(run.checked, board),
-        limits=[*limits(board, result), *unit_notes(board, result)],
+        limits=[*report.limits, *unit_notes(report.board, result)],
     )
     write_file(run.folder / MODEL_CARD, text)
 
@@ -165,22 +144,3 @@ def _weighting(plan: Plan) -> str:
     if exponent not in (None, 1):
         weight += f", to the power {exponent:g}"
     return f"Each site was weighted by {weight}."
-
-
-def settings_of(run: Run) -> dict[str, str]:
-    """Return the settings that had an effect in a run, as text by the path of their field in the plan.
-
-    The result is empty if the plan cannot be read, as when the folder was passed on without its sub-folder `run/`.
-    """
-    plan = run.plan
-    if plan is None:
-        return {}
-    unused = tuple(f"{path}." for path in unused_fields(plan))
-    fields = {name: value for name, value in plan_fields(plan).items() if not f"{name}.".startswith(unused)}
-    if plan.model.is_built_in and "training.normalization" in fields:
-        fields["training.normalization"] = shown_normalization(plan)
-    return {
-        name: value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-        for name, value in fields.items()
-        if value not in (None, "", [], {})
-    }

@@ -13,23 +13,16 @@ from fedward_cli.records import (
     RoundRecord,
     shown_metric,
 )
-from fedward_cli.report import charts, data, guarantees, overview, wording
+from fedward_cli.report import charts, data, overview, wording
 from fedward_cli.report.charts import Plot, plot
-from fedward_cli.report.evaluated import run_title
+from fedward_cli.report.content import Report
 from fedward_cli.report.examples import featured_examples, read_examples
-from fedward_cli.report.findings import findings_of, label_pages
-from fedward_cli.report.missing_channels import missing_channels
-from fedward_cli.report.model_card import settings_of, write_model_card
-from fedward_cli.report.paired.tables import INTERVALS, baseline_tables, write_scores
+from fedward_cli.report.findings import label_pages
+from fedward_cli.report.model_card import write_model_card
+from fedward_cli.report.paired.tables import INTERVALS, write_scores
 from fedward_cli.report.patient_dots import patient_strips
-from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
-from fedward_cli.report.score_caveats import limits
-from fedward_cli.report.scoreboard import scoreboard
-from fedward_cli.report.site_classes import site_classes
 from fedward_cli.report.spreadsheets import write_tables
-from fedward_cli.report.study import study_section, with_local_training_sizes
-from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.runs import Run
 from fedward_cli.tasks import commands_for
 from fedward_imaging.progress import phase
@@ -50,63 +43,55 @@ def write_report(out: Path) -> Path:
         FileNotFoundError: there is no `result.json`.
         InputError: a file is damaged.
     """
-    run = Run.open(out)
+    report = Report.of(Run.open(out))
     path = out / REPORT
     with phase("writing the report"):
-        write_file(path, _page(run, with_scans=True))
-    write_tables(run)
-    if (baselines := run.baselines) and baselines.shown:
+        write_file(path, _page(report, with_scans=True))
+    write_tables(report)
+    if (baselines := report.run.baselines) and baselines.shown:
         write_scores(out / TABLES / "baselines.csv", baselines.scores, baselines.healthy)
-    write_model_card(run, scoreboard(run.result))
+    write_model_card(report)
     return path
 
 
 def write_report_without_scans(out: Path) -> Path:
     """Write a copy of the report that neither shows scans nor links to any, and return its path."""
     path = out / REPORT_WITHOUT_SCANS
-    write_file(path, _page(Run.open(out), with_scans=False))
+    write_file(path, _page(Report.of(Run.open(out)), with_scans=False))
     return path
 
 
-def _page(run: Run, *, with_scans: bool) -> str:
+def _page(report: Report, *, with_scans: bool) -> str:
+    run = report.run
     result, records, baselines = run.result, run.rounds, run.baselines
     found = (metrics for metrics in (*(s.metrics for s in result.sites), *(r.metrics for r in records)))
     metric = shown_metric(result.main_metric, (name for metrics in found for name in metrics))
-    board = scoreboard(result)
     is_2d = result.task_record is not None and result.task_record.has_2d_regions
     examples = read_examples(run.folder, is_2d=is_2d) if with_scans else []
     return render(
         "report.html",
+        report=report,
         result=result,
-        title=run_title(run),
+        board=report.board,
+        findings=report.findings,
+        classes=report.classes,
         commands=commands_for(result.task) if result.task else None,
         trained=result.network or Network(),
         metric=metric,
-        board=board,
-        findings=findings_of(run),
-        classes=site_classes(run.checked, board),
         label_pages=lambda finding: label_pages(finding, run) if with_scans else {},
         overview=overview,
-        limits=list(limits(board, result)),
         charts=charts,
         is_linear_head=run.is_linear_head,
-        subgroups=list(subgroup_sections(result)),
-        missing_channels=list(missing_channels(result, board, records)),
-        prediction_checks=list(prediction_checks(run, board)),
-        study=study_section(with_local_training_sizes(run), board, settings_of(run)),
         plots=_plots(metric, result, records) if result.rounds_planned else [],
         loss=charts.loss_plot(records, result),
         baselines=baselines,
         arms=data.compare(result, baselines, metric) if baselines and not baselines.shown else [],
-        compared=baseline_tables(baselines.shown, result) if baselines else [],
         about_intervals=INTERVALS,
         examples=examples,
         featured=featured_examples(examples),
         strips=patient_strips(run) if examples else [],
         is_2d=is_2d,
         configuration=run.configuration,
-        filters=data.filters(records),
-        task_notes=guarantees.task_notes(run),
         timings=_timings(result, records),
         stages=data.STAGES,
     )

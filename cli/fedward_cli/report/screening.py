@@ -64,9 +64,8 @@ def rules(result: Result) -> Iterator[str]:
         yield from map(task.size_rule, sorted({score.label for score in result.scores if result.is_of_scans(score)}))
 
 
-def summary(result: Result, board: Sequence[SplitScores]) -> Iterator[str | Table]:
-    """Yield the lines for a terminal, of the splits in `board`."""
-    shown = [each for each in scan_answers(result, board) if each.split in {split.split for split in board}]
+def summary(result: Result, shown: Sequence[ScanAnswers]) -> Iterator[str | Table]:
+    """Yield the lines for a terminal."""
     if any(len(each.overall.rows) > _MAX_REGIONS_IN_SUMMARY for each in shown):
         yield from ("", "The report says for each structure how well the model finds the scans that have it.")
     elif shown:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple
 from itertools import zip_longest
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from fedward_cli.records import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
 from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY
@@ -13,21 +14,22 @@ from fedward_cli.records.rounds import overall_loss_curve
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report.data import overall_curves
 from fedward_cli.report.presence import as_shown
-from fedward_cli.report.scoreboard import scoreboard
-from fedward_cli.report.study import with_local_training_sizes
+from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.subgroups import difference_of
 from fedward_cli.report.wording import curve_cases
-from fedward_cli.runs import Run
 from fedward_protocol.files import write_file
 from fedward_protocol.spreadsheets import csv_text
 
+if TYPE_CHECKING:
+    from fedward_cli.report.content import Report
 
-def write_tables(run: Run) -> None:
+
+def write_tables(report: Report) -> None:
     """Write `scores.csv`, `sites.csv`, `rounds.csv`, and where they apply `roc.csv` and `calibration.csv`."""
-    result = with_local_training_sizes(run)
+    run, result = report.run, report.sized_result
     folder = run.folder / TABLES
     folder.mkdir(exist_ok=True)
-    write_csv(folder / "scores.csv", (*Score.model_fields, "alone"), _scores(result))
+    write_csv(folder / "scores.csv", (*Score.model_fields, "alone"), _scores(result, report.board))
     fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans")]
     # Released columns keep their places, so these come last, in the order in which they were added.
     added = ["traits", "validation_fold", "test_overlap", "is_held_out_set"]
@@ -80,9 +82,9 @@ def _cell(value: object) -> object:
     return " ".join(map(str, value)) if isinstance(value, tuple) else value
 
 
-def _scores(result: Result) -> Iterator[tuple[object, ...]]:
+def _scores(result: Result, board: Sequence[SplitScores]) -> Iterator[tuple[object, ...]]:
     """Yield the rows of `scores.csv`. A gain is followed by the score of the model that was trained alone."""
-    splits = {each.split: each for each in scoreboard(result)}
+    splits = {each.split: each for each in board}
     for score in scores_of(result):
         alone = None
         if score.statistic == "gain" and score.split in splits:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedward_cli.report.findings import findings_of, label_pages
+from fedward_cli.report.content import Report
+from fedward_cli.report.findings import label_pages
 from fedward_cli.report.findings.labels import contradicted_cases
 from fedward_cli.report.wording import plural
 from fedward_cli.runs import Run
@@ -17,14 +18,14 @@ def is_for_report_only(finding: Finding) -> bool:
     return finding.severity == "note" and finding.code in (Mark.QUIET | Mark.TABULATED).codes
 
 
-def findings(run: Run, printed: Sequence[str] = ()) -> Iterator[str]:
+def findings(report: Report, printed: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines with a run's errors and warnings, and with the notes that matter to a reader of its scores.
 
     Args:
         printed: The messages that the command has printed so far. One line refers to the warnings among them.
     """
     earlier = []
-    for finding in findings_of(run):
+    for finding in report.findings:
         if is_for_report_only(finding):
             continue
         if is_needless_repeat(finding, printed):
@@ -32,7 +33,7 @@ def findings(run: Run, printed: Sequence[str] = ()) -> Iterator[str]:
             continue
         yield finding_line(finding)
         if finding.severity != "note":
-            yield from _pages(finding, run)
+            yield from _pages(finding, report.run)
     if earlier:
         yield f"warning: {refer_to_earlier(earlier)}"
 

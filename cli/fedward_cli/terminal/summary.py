@@ -11,13 +11,12 @@ from fedward_cli.records import REPORT, Result, Score
 from fedward_cli.records.confusion import PREDICTIVE_VALUES, SENSITIVITY
 from fedward_cli.records.derived import BALANCED_ACCURACY, WITHIN_SITES
 from fedward_cli.report import screening, wording
-from fedward_cli.report.evaluated import run_title
+from fedward_cli.report.content import Report
 from fedward_cli.report.overview import STEPS_ALONE
-from fedward_cli.report.paired.tables import baseline_tables, summary_lines
-from fedward_cli.report.scoreboard import SplitScores, scoreboard
+from fedward_cli.report.paired.tables import summary_lines
+from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.runs import Run
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.cautions import findings
 from fedward_protocol.kept_models import CASES
@@ -31,23 +30,23 @@ _DETAILS_OF_CLASSIFIERS = (*PREDICTIVE_VALUES, "log_loss")
 """The metrics of a built-in classifier that only the report shows."""
 
 
-def scores(run: Run) -> Iterator[str]:
+def scores(report: Report) -> Iterator[str]:
     """Yield the lines with a completed run's overall scores, followed by those of its sites."""
-    return as_lines(_scores(run))
+    return as_lines(_scores(report))
 
 
-def headlines(result: Result) -> list[str]:
+def headlines(report: Report) -> list[str]:
     """Return one line with the main score of each split that the summary shows."""
-    return [_headline(split, split.headline, result) for split in _shown_splits(result) if split.headline]
+    return [_headline(split, split.headline, report.result) for split in _shown_splits(report) if split.headline]
 
 
-def whole_summary(run: Run) -> Iterator[str | Table]:
+def whole_summary(report: Report) -> Iterator[str | Table]:
     """Yield a run's scores, its cautions and the path of its report, for callers in Python."""
-    result, folder = run.result, run.folder
+    result, folder = report.result, report.run.folder
     if result.state != "Completed":
         yield f"{result.name}: {result.state}, {result.rounds_done} of {result.rounds_planned} rounds done"
-    yield from _scores(run)
-    yield from findings(run)
+    yield from _scores(report)
+    yield from findings(report)
     if (folder / REPORT).exists():
         yield f"report: {folder / REPORT}"
 
@@ -64,27 +63,27 @@ def as_lines(parts: Iterable[str | Table]) -> Iterator[str]:
             yield from (f"  {row}" for row in rows)
 
 
-def problems(run: Run, printed: Sequence[str] = ()) -> Iterator[str]:
+def problems(report: Report, printed: Sequence[str] = ()) -> Iterator[str]:
     """Yield the lines with a local run's findings, without repeating the messages in `printed`.
 
     A last line says how to resume a stopped run, or where the logs of a failed run are.
     """
-    yield from findings(run, printed)
-    if run.result.state == "Stopped":
+    yield from findings(report, printed)
+    if report.result.state == "Stopped":
         yield "stopped; run the same command again to resume"
-    elif run.result.state == "Failed":
-        yield f"logs: {run.folder / 'logs'}"
+    elif report.result.state == "Failed":
+        yield f"logs: {report.run.folder / 'logs'}"
 
 
-def next_steps(run: Run) -> Iterator[str]:
+def next_steps(report: Report) -> Iterator[str]:
     """Yield how to use the model of a completed run, and the page to open."""
-    result, folder = run.result, run.folder
+    result, folder = report.result, report.run.folder
     if result.state != "Completed":
         return
     if result.only_tests:
         site = result.sites[0].name if len(result.sites) == 1 else "SITE"
         yield f"cases:  {folder / 'run/trainers' / site / CASES}"
-    elif run.has_local_tensors:
+    elif report.run.has_local_tensors:
         store = shlex.quote(str(folder / "run/gateways/SITE"))
         yield f"next:   fedward models get {result.name} --from {store} --out MODEL"
     elif result.task:
@@ -96,14 +95,14 @@ def next_steps(run: Run) -> Iterator[str]:
     yield f"report: {folder / REPORT}"
 
 
-def _scores(run: Run) -> Iterator[str | Table]:
-    result = run.result
+def _scores(report: Report) -> Iterator[str | Table]:
+    result = report.result
     if result.state != "Completed":
         return
-    shown = _shown_splits(result)
+    shown = _shown_splits(report)
     yield ""
     if result.only_tests:
-        yield run_title(run)
+        yield report.title
     for split in shown:
         yield from _result(split, result)
     if not shown:
@@ -118,16 +117,16 @@ def _scores(run: Run) -> Iterator[str | Table]:
             yield f"{site.name}: {', '.join(means) or 'no metrics'}"
     for split in shown:
         yield from _sites(split, result)
-    yield from screening.summary(result, shown)
-    if baselines := run.baselines:
-        yield from summary_lines(baseline_tables(baselines.shown, result))
+    splits = {split.split for split in shown}
+    yield from screening.summary(result, [answers for answers in report.scan_answers if answers.split in splits])
+    if baselines := report.run.baselines:
+        yield from summary_lines(report.compared)
         yield from (f"warning: {each}" for each in baselines.warnings)
 
 
-def _shown_splits(result: Result) -> list[SplitScores]:
-    board = scoreboard(result)
+def _shown_splits(report: Report) -> list[SplitScores]:
     # Validation scores are optimistic, so they stand in only for a missing test.
-    return [split for split in board if split.split != "validation"] or board
+    return [split for split in report.board if split.split != "validation"] or report.board
 
 
 def _headline(split: SplitScores, score: Score, result: Result) -> str:

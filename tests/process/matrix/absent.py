@@ -21,6 +21,7 @@ from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import RESULT, Network, read_result
 from fedward_cli.report import write_report
+from fedward_cli.report.content import Report
 from fedward_cli.report.findings import findings_of
 from fedward_cli.terminal.summary import problems, scores
 from fedward_protocol.files import write_file
@@ -139,7 +140,7 @@ def _warnings(findings):
 
 def warns_once_everywhere(job, _):
     out = job.folder.out
-    codes = _warnings(assert_same_findings("\n".join(problems(opened.Run.open(out))), out))
+    codes = _warnings(assert_same_findings("\n".join(problems(Report.of(opened.Run.open(out)))), out))
     if job.absence.is_fitted:
         assert "RoundClosed" in codes
         assert not {"ModelNotFitted", *WARNINGS} & set(codes)
@@ -148,7 +149,7 @@ def warns_once_everywhere(job, _):
 
 
 def counts_the_models_cases_in_the_summary(job, _):
-    text = "\n".join(scores(read_result(job.folder.out), job.folder.out))
+    text = "\n".join(scores(Report.of(opened.Run.open(job.folder.out))))
     assert "200 cases" in text
     is_listed = job.absence.is_fitted and job.absence.returns_at_the_end
     assert ("400 cases" in text) == is_listed

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.local.compare.variants import ALONE, FEDERATED, Variant, reference_of
-from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.scores import Trained
+from fedward_cli.report.settings import settings_of
 from fedward_protocol.plan.effects import effect_of
 from fedward_protocol.text import listed
 

@@ -15,11 +15,11 @@ from fedward_cli.local.compare.variants import FEDERATED
 from fedward_cli.records import REPORT, SPLITS, read_data_check
 from fedward_cli.report.comparison import differing_settings
 from fedward_cli.report.joined_folds import JoinedFolds
-from fedward_cli.report.model_card import settings_of
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained, training_name
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
 from fedward_cli.report.rendering import render
+from fedward_cli.report.settings import settings_of
 from fedward_cli.report.site_classes import SiteClasses, site_classes
 from fedward_cli.report.spreadsheets import write_csv, write_scores_by_run
 from fedward_cli.report.table import Table

@@ -13,6 +13,7 @@ from tests.unit.protocol.job_tokens import job_token
 from fedward_cli.folders.run import Folder
 from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.records import read_result
+from fedward_cli.report.content import Report
 from fedward_cli.runs import Run
 from fedward_cli.terminal.summary import problems
 from fedward_node.gateway.limits import egress
@@ -82,7 +83,7 @@ def predictions(positives, negatives, shift):
 
 def texts(out):
     """Return summary, report and model card."""
-    summary = " ".join([*achievements(read_result(out), out), *problems(Run.open(out))])
+    summary = " ".join([*achievements(read_result(out), out), *problems(Report.of(Run.open(out)))])
     card = (out / "model-card.md").read_text().replace("|", " ")
     return " ".join(summary.split()), Page(out).text, " ".join(card.split())
 

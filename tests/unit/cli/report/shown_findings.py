@@ -7,6 +7,7 @@ from tests.unit.cli import runs
 
 from fedward_cli.records import LabelVerdict, Mean, read_result
 from fedward_cli.report import write_report
+from fedward_cli.report.content import Report
 from fedward_cli.report.findings import write_result
 from fedward_cli.runs import Run
 from fedward_cli.terminal.cautions import is_for_report_only
@@ -40,4 +41,4 @@ def shown(out, result, records=()):
     """Return the findings by their codes."""
     write_result(runs.write(out, result, records), result)
     write_report(out)
-    return {each.code: each for each in assert_same_findings("\n".join(problems(Run(out, result))), out)}
+    return {each.code: each for each in assert_same_findings("\n".join(problems(Report.of(Run(out, result)))), out)}

@@ -11,6 +11,7 @@ from tests.unit.cli.report.scored_runs import MODEL, released
 
 import fedward
 from fedward_cli.report.classifier import confusion_matrices, matrices_of
+from fedward_cli.report.content import Report
 from fedward_cli.report.overview import by_hospital
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.table import UNKNOWN
@@ -169,7 +170,7 @@ def test_hospitals_are_compared_on_the_classes_that_they_share(tmp_path):
     test = run.board[0]
     for table in (by_hospital(test), test.by_site()):
         assert [row[2][:5] for row in table.rows] == [f"{auc:.3f}" for auc in aucs]
-    assert all(f"{auc:.3f}" in "\n".join(summary.scores(Run(tmp_path, run.result))) for auc in aucs)
+    assert all(f"{auc:.3f}" in "\n".join(summary.scores(Report.of(Run(tmp_path, run.result)))) for auc in aucs)
     assert [each.sites for each in run.result.findings if each.code == "LabelsNotShared"] == [("south",)]
 
 
@@ -179,7 +180,7 @@ def test_a_class_that_is_too_rare_for_an_interval_is_named_beside_the_auc(tmp_pa
     assert (test.headline.low, test.headline.high) == (None, None)
     cause = test.why_no_interval(test.headline)
     assert [name in cause for name in ("white", "platelet")] == [False, True]
-    assert cause in "\n".join(summary.scores(Run(tmp_path, run.result)))
+    assert cause in "\n".join(summary.scores(Report.of(Run(tmp_path, run.result))))
     assert cause in (tmp_path / "report.html").read_text("utf-8")
 
 

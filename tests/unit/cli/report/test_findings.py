@@ -27,6 +27,7 @@ from fedward_cli.records import (
 )
 from fedward_cli.records.rounds import UpdateMeasure
 from fedward_cli.report.comparison import RunComparison
+from fedward_cli.report.content import Report
 from fedward_cli.runs import Run
 from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.summary import problems
@@ -265,7 +266,7 @@ def test_only_known_harmless_notes_are_left_to_the_report(tmp_path, code, needs_
     warning = Finding(code=code, sites=("north",), message="some cases", severity="warning" if needs_action else "note")
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
     assert code in shown(tmp_path, runs.result())
-    assert (code in " ".join(problems(Run(tmp_path, runs.result())))) == is_printed
+    assert (code in " ".join(problems(Report.of(Run(tmp_path, runs.result()))))) == is_printed
 
 
 @pytest.mark.parametrize(
@@ -277,7 +278,7 @@ def test_an_earlier_warning_is_repeated_only_if_it_undermines_the_scores(tmp_pat
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
     printed = list(in_full([SiteFinding(warning.model_copy(update={"sites": (earlier_site,)}))]))
 
-    (line,) = problems(Run(tmp_path, runs.result()), printed)
+    (line,) = problems(Report.of(Run(tmp_path, runs.result())), printed)
 
     assert code in line
     assert ("odd cases" in line) == is_repeated

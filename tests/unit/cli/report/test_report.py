@@ -27,6 +27,7 @@ from fedward_cli.records import (
     write_record,
 )
 from fedward_cli.report import write_report
+from fedward_cli.report.content import Report
 from fedward_cli.report.data import compare, curves, mean_curve
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.runs import Run
@@ -205,7 +206,7 @@ def test_each_of_117_labels_has_its_score_or_a_reason(tmp_path):
     result = runs.result(sites=sites, segmentation={"regions": regions})
 
     page = Page(runs.write(tmp_path, result)).text
-    summary = " ".join(" ".join([*achievements(result, tmp_path), *problems(Run(tmp_path, result))]).split())
+    summary = " ".join(" ".join([*achievements(result, tmp_path), *problems(Report.of(Run(tmp_path, result)))]).split())
 
     assert "organ_0 4 cases 0.600, mean of sites 7.00, without north 0.800 0.400" in page
     assert "organ_115 3 cases 0.800, without south – 0.800 –" in page

@@ -12,6 +12,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.local.plan import shown_plan
 from fedward_cli.records import MODEL_CARD, RESULT, Mean, Score, write_record
 from fedward_cli.records.result import Segmentation
+from fedward_cli.report.content import Report
 from fedward_cli.report.page import write_report
 from fedward_cli.runs import Run
 from fedward_cli.terminal.summary import problems
@@ -35,7 +36,7 @@ def texts(folder, values, **changes):
     write_record(folder / RESULT, result)
     report = write_report(folder).read_text("utf-8")
     return (
-        "\n".join([*achievements(result, folder), *problems(Run(folder, result))]),
+        "\n".join([*achievements(result, folder), *problems(Report.of(Run(folder, result)))]),
         report,
         (folder / MODEL_CARD).read_text("utf-8"),
     )
