@@ -95,12 +95,16 @@ def test_a_patient_is_erased_from_every_run_that_has_scored_them(study, tmp_path
     out = Path(shutil.copytree(study.folder / "out", tmp_path / "out", symlinks=True))
     case = min(case for site, case in cases_of(out / "runs/federated-seed-0", "test") if site == "south")
     before = cases_of(out / "runs/alone-north-seed-0", "test")
+    assert not (out / ".shared-features").exists()
+    (out / ".shared-features").mkdir()  # as a stopped comparison of linear heads leaves it
+    (out / ".shared-features/south.db").write_bytes(b"features")
 
     # A researcher's own program may hold anything, so the erasure is reported as incomplete.
     fedward("audit", "patient", case[:2], "--from", out, "--erase", "--only=south", code=1)
 
     for run in out.glob("runs/*"):
         assert cases_of(run, "test") == {each for each in before if each[0] != "south" or each[1][:2] != case[:2]}
+    assert not (out / ".shared-features").exists()
 
 
 def test_only_missing_trainings_run_and_a_failure_loses_no_other(study):

@@ -20,6 +20,8 @@ COMPARED_RUNS = "runs"
 """The folder of a comparison that has a run folder for each variant and seed."""
 SIMULATED_SITES = "sites"
 """The folder of a comparison that has the copies of a dataset which `--sites` has divided."""
+COMPARED_FEATURES = ".shared-features"
+"""The folder of an unfinished comparison that has the features which its linear heads share."""
 BASELINE_RUNS = "baselines"
 """The folder in which a stored run may hold baselines. Erasure must find the patients' copies there too."""
 

@@ -66,6 +66,7 @@ class JobFile:
         has_earlier_cohorts: Whether the ancestors' patients are recorded on this machine, so that they keep their
             split.
         is_baseline: Whether a comparison has derived the job from its federated one, for a pool or a site alone.
+        shared_features: The folder in which the runs of a comparison share the features of their linear heads.
         omits_declared_test: Whether the folder `test` of its folder of sites is left out.
         has_own_folders: Whether the sites are folders that the user has named, and no hospitals with policies.
     """
@@ -86,6 +87,7 @@ class JobFile:
     ancestors: tuple[Ancestor, ...] = ()
     has_earlier_cohorts: bool = False
     is_baseline: bool = False
+    shared_features: Path | None = None
     omits_declared_test: bool = False
     has_own_folders: bool = False
 

@@ -32,7 +32,7 @@ from fedward_protocol.backoff import Backoff
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import TERMINATION_LOG
-from fedward_protocol.quantities import CORE_TURNS
+from fedward_protocol.quantities import CORE_TURNS, SHARED_FEATURES
 
 TRAINER = (sys.executable, "-m", "fedward_node.trainer")
 SERVICES = ("fedward_server.main", "fedward_node.gateway.main", "fedward_node.trainer.main")
@@ -147,8 +147,11 @@ class Commands:
             *("--tls", str(folder.tls(site)), "--operator-key", str(folder.operator_key), "--local"),
         )
 
-    def trainer(self, site: str, data: Path, turns: Path | None = None) -> Command:
-        """Return the command of a site's trainer, which asks the socket `turns` for its turns on the cores."""
+    def trainer(self, site: str, data: Path, turns: Path | None = None, features: Path | None = None) -> Command:
+        """Return the command of a site's trainer, which asks the socket `turns` for its turns on the cores.
+
+        `features` is the folder in which the runs of a comparison share their features.
+        """
         folder = self._folder
         command = self._training(
             f"trainer-{site}",
@@ -161,6 +164,8 @@ class Commands:
         variables = {**memory.share_among(len(self._attempt.plan.sites)), **command.environment}
         if turns:
             variables[CORE_TURNS] = str(turns)
+        if features:
+            variables[SHARED_FEATURES] = str(features)
         return replace(command, environment=variables)
 
     def _serving(self, name: str, *arguments: str) -> Command:

@@ -368,7 +368,8 @@ class LocalRun:
         for site in self.sites:
             (self.folder.program(site) / PREPARED).unlink(missing_ok=True)  # of an earlier attempt
             tasks[f"gateway-{site}"] = start(commands.gateway(site), ())
-            tasks[f"trainer-{site}"] = start(commands.trainer(site, self.job.data_folder(site), turns), (0, REFUSED))
+            trainer = commands.trainer(site, self.job.data_folder(site), turns, self.job.shared_features)
+            tasks[f"trainer-{site}"] = start(trainer, (0, REFUSED))
         return tasks
 
     async def _wait(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:

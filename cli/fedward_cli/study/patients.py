@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import sqlite3
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path, PurePath
@@ -18,7 +18,7 @@ from fedward_cli.cluster.approvals import user_name
 from fedward_cli.cluster.kubectl import ClusterError, kubectl
 from fedward_cli.cluster.trainer_states import TrainerState, trainer_states
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import SIMULATED_SITES, Folder, locked, runs_within
+from fedward_cli.folders.run import COMPARED_FEATURES, SIMULATED_SITES, Folder, locked, runs_within
 from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.local.cohorts import earlier_runs
@@ -33,7 +33,7 @@ from fedward_node.gateway.storage.cohort_store import CohortStore
 from fedward_protocol.datasets.cohort import PatientUse, key_id
 from fedward_protocol.datasets.cohort_names import NameQuery
 from fedward_protocol.datasets.cohort_search import Person
-from fedward_protocol.datasets.erasure import Cause, Content
+from fedward_protocol.datasets.erasure import Cause, Content, Copy
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUT_FILE
 from fedward_protocol.datasets.opt_outs import names_in_line
@@ -268,6 +268,7 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
         for place in places:
             if place.has_patient or place.run is top:
                 place.add_to(answer, top.out, erase=erase)
+        _add_shared_features(answer, top, places, erase=erase)
         _add_local_records(answer, top, [place for place in places if place.has_patient], erase=erase)
     for run in runs:
         own = [place.uses for place in places if place.run is run]
@@ -304,22 +305,36 @@ class _Place:
         self._marks = person.marks(members, query)
         self._held = self._files.copies_of(self._marks)
         self.has_patient = bool(self._held or self.uses["uses"])
+        self.may_have_read = self.has_patient or not self.uses["keys"]
 
     def add_to(self, answer: Answer, top: Path, *, erase: bool) -> None:
         """Add the uses and the copies to an answer, with paths from the folder `top`, and with `erase` delete them."""
-        where = "" if self.run.out == top else f" in {self.run.out.relative_to(top)}"
-        answer.add_uses(self.uses, self._key, f"{self.home}{where}: ")
+        answer.add_uses(self.uses, self._key, f"{self.home}{self._where(top)}: ")
         # Searched again, because an erasure at another site may have changed a log that they share.
         copies = self._files.copies_of(self._marks) if erase and self._held else self._held
+        self.add_copies(answer, copies, top, erase=erase)
+        if self.may_have_read and (unsearched := self._files.of_own_program()):
+            answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
+
+    def add_copies(self, answer: Answer, copies: Sequence[Copy], top: Path, *, erase: bool) -> None:
+        """Add copies to an answer, with paths from the folder `top`. With `erase`, record that and delete them."""
         try:
             self._files.erase(copies if erase else (), Cause.REQUEST)
         except RefusedError as refused:
             detail = f"the erasure cannot be recorded ({refused.detail}); restore the audit log, or delete the run"
-            raise InputError(f"{self.site}{where}: {detail}") from refused
+            raise InputError(f"{self.site}{self._where(top)}: {detail}") from refused
         answer.add_copies(_by_folder((copy.path.relative_to(top), copy.content) for copy in copies), are_erased=erase)
-        may_have_read = self.has_patient or not self.uses["keys"]
-        if may_have_read and (unsearched := self._files.of_own_program()):
-            answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
+
+    def _where(self, top: Path) -> str:
+        return "" if self.run.out == top else f" in {self.run.out.relative_to(top)}"
+
+
+def _add_shared_features(answer: Answer, top: Folder, places: Sequence[_Place], *, erase: bool) -> None:
+    """Add the features that an unfinished comparison keeps. They name no patient, so all of them are deleted."""
+    features = top.out / COMPARED_FEATURES
+    readers = [place for place in places if place.may_have_read]
+    if readers and any(features.glob("*")):
+        readers[0].add_copies(answer, [Copy.whole(features, Content.FEATURES)], top.out, erase=erase)
 
 
 def _add_local_records(answer: Answer, top: Folder, places: Collection[_Place], *, erase: bool) -> None:

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 import fedward
 from fedward_autoconfig.footprint import classification_footprint, halves_features
-from fedward_imaging.classification.feature_store import FeatureStore
+from fedward_imaging.classification.feature_store import FeatureStore, SharedFeatures
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.case_table import CaseTable
@@ -37,7 +37,11 @@ Pictures: TypeAlias = Callable[[], torch.Tensor]
 
 
 def load_features(
-    job: fedward.Job, plan: Plan, threads: int, compute: Callable[[torch.Tensor], Features], store: FeatureStore
+    job: fedward.Job,
+    plan: Plan,
+    threads: int,
+    compute: Callable[[torch.Tensor], Features],
+    store: FeatureStore | SharedFeatures,
 ) -> JobCases[Example[Features]]:
     """Read each case that the store lacks, and keep only its features, which a large site holds in half precision.
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 
 from fedward_cli.data.copies import check_copies
 from fedward_cli.errors import InputError
-from fedward_cli.folders.permissions import output_folder
-from fedward_cli.folders.run import Folder, locked_comparison
+from fedward_cli.folders.permissions import OWNER_ONLY, output_folder
+from fedward_cli.folders.run import COMPARED_FEATURES, Folder, locked_comparison
 from fedward_cli.installation import install_command
 from fedward_cli.jobs.automatic import configure_job, has_begun
 from fedward_cli.jobs.job_file import JobFile
@@ -30,7 +32,7 @@ from fedward_cli.local.compare.trainings import Design, Training, run_folder_of,
 from fedward_cli.local.compare.variants import FEDERATED, Variant, reference_of
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
-from fedward_cli.records import read_data_check
+from fedward_cli.records import Result, read_data_check
 from fedward_cli.report.paired.scores import PairedScores
 from fedward_cli.terminal.view import RecordingView, View
 from fedward_protocol.findings import Finding
@@ -126,7 +128,8 @@ def compare(
         # A federated training checks the sites itself.
         first = trainings[0]
         checked = _review_sites(federated(first.fold), out, say) if first.variant.name in baselines else None
-        outcome = train_all(design, trainings, run, lambda: RecordingView(new_view(), printed))
+        with _sharing_features(run, out.resolve() / COMPARED_FEATURES) as run_sharing:
+            outcome = train_all(design, trainings, run_sharing, lambda: RecordingView(new_view(), printed))
         check_copies(folders)  # each run checks too, but only when it begins
         paired = PairedScores(outcome.completed, reference_of([each.variant for each in trainings]))
         # A cause may name a patient, and the page must not.
@@ -137,6 +140,25 @@ def compare(
         page = write_comparison(out, paired, failures, warnings, changes) if outcome.completed else None
         closing = tuple(warnings_of_runs(paired.trainings, job.data_folders(), baselines, checked, printed))
         return Compared(outcome, paired, page, warnings, changes, closing)
+
+
+@contextmanager
+def _sharing_features(run: RunJob, folder: Path) -> Iterator[RunJob]:
+    """Let linear heads share their features in `folder`. It is deleted at the end, unless a run is to be resumed."""
+    folder.mkdir(OWNER_ONLY, exist_ok=True)
+    is_stopped = False
+
+    def run_sharing(job: JobFile, out: Path, view: View) -> Result:
+        nonlocal is_stopped
+        result = run(replace(job, shared_features=folder), out, view)
+        is_stopped = result.state == "Stopped"
+        return result
+
+    try:
+        yield run_sharing
+    finally:
+        if not is_stopped:
+            shutil.rmtree(folder, ignore_errors=True)
 
 
 def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[Finding, ...] | None:

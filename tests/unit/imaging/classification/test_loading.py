@@ -1,3 +1,4 @@
+import shutil
 from types import SimpleNamespace
 
 import numpy as np
@@ -57,6 +58,32 @@ def test_a_restart_computes_only_the_features_of_changed_pictures(job):
     assert len(start(5, b"another plan")) == 10
     (job.state / "features.db").write_bytes(b"damaged" * 100)
     assert len(start(6, b"another plan")) == 10
+
+
+def test_the_runs_of_a_comparison_compute_each_images_features_once(job, monkeypatch):
+    from fedward_imaging.classification.cases import load_features
+    from fedward_imaging.classification.feature_store import open_features
+
+    monkeypatch.setenv("FEDWARD_SHARED_FEATURES", str(job.state / "shared"))
+    north = job.folders[0]
+    south = shutil.copytree(north, job.state / "south")
+
+    def run(mark, *folders, **training):
+        """Return the number of cases whose features this run has computed."""
+        job.folders = folders
+        plan = classifier_plan(**{"normalization": WINDOW} | training)
+        store = open_features(job.state / f"run{mark}", plan, "cpu")
+        split = load_features(job, plan, 1, lambda _: np.float32([mark]), store)
+        store.delete()
+        return sum(each.kept[0] == mark for each in split.training + split.validation)
+
+    assert (run(1, north), run(2, south)) == (10, 10)
+    assert run(3, north, south, batchSize=3) == 0
+    (north / "opt-out.txt").write_text("case4")
+    assert run(4, north) == 0
+    (north / "opt-out.txt").unlink()
+    assert run(5, north, south) == 1
+    assert run(6, south, normalization=[WINDOW[0] | {"upper": 100}]) == 10
 
 
 def test_features_take_no_more_disk_than_the_cache_may(job, monkeypatch):
