@@ -14,6 +14,7 @@ from fedward_protocol.datasets.opt_out_files import TEXTS, may_be_opt_out_list
 TEXT_TABLES = (".csv", ".tsv")
 PICKLES = (".pkl", ".pickle")
 _SETTINGS = (".json", ".jsonl", ".jsonc", ".json5", ".jsn", ".odgt", ".yaml", ".yml", ".toml", ".ini", ".cfg")
+PROSE_ENDINGS = (".md", ".doc", ".docx", ".odt", ".rtf", ".pdf")
 TEXT_ENDINGS = (*TEXTS, *_SETTINGS, ".md", "")
 READABLE_ENDINGS = (*TEXTS, *_SETTINGS, *PICKLES, ".xlsx", ".md", "")
 OTHER_ENDINGS = (

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import FOLDERS_FORMAT, TABLE_FORMAT
-from fedward_imaging.datasets.discovery.assignment import proposals_of, with_rows
+from fedward_imaging.datasets.cases import FOLDERS_FORMAT, TABLE_FORMAT, Case
+from fedward_imaging.datasets.discovery.assignment import assign
 from fedward_imaging.datasets.discovery.class_source import find_classes
 from fedward_imaging.datasets.discovery.scans import find_scans_of_any_layout
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.proposals import resolve
-from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.tables.class_spelling import spell_classes
+from fedward_imaging.datasets.tables.rows import Rows
 from fedward_imaging.datasets.tables.table_search import find_tables
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_protocol.datasets.classes import Wanted
@@ -32,13 +32,13 @@ def find_classified(snapshot: Snapshot, targets: Wanted | None = None) -> CaseTa
     """
     description = snapshot.description
     tables = find_tables(snapshot, list(targets or description.targets)).tables
-    folder, stored_channels = find_scans_of_any_layout(snapshot, snapshot.layout, tables)
-    declared = declared_proposals(folder, description)
-    folder = resolve(folder, declared)  # a table's rows may name the declared patients
-    extras = with_colours(replace(folder, cases=folder.test_cases, channels=stored_channels)).cases
-    rows = find_classes(snapshot, folder.cases, targets, extras, folder.case_tables)
-    folder = with_rows(folder, rows).with_source("classes", rows.classes_source)
-    folder = settle(folder, description, declared + proposals_of(rows), rows.patient_folders, snapshot.files)
+    scans, stored_channels = find_scans_of_any_layout(snapshot, snapshot.layout, tables)
+
+    def read_rows(cases: Sequence[Case], test_cases: Sequence[Case]) -> Rows:
+        extras = with_colours(replace(scans, cases=tuple(test_cases), channels=stored_channels)).cases
+        return find_classes(snapshot, cases, targets, extras, scans.case_tables)
+
+    folder, rows = assign(scans, read_rows)
     cases, notices = spell_classes(folder.cases, rows)
     return replace(
         folder,

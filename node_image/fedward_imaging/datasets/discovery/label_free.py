@@ -15,7 +15,8 @@ from fedward_imaging.datasets.discovery.scans import find_scans_of_any_layout
 from fedward_imaging.datasets.discovery.unlabelled import scan_files
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.patients import with_joined_patients
+from fedward_imaging.datasets.splits.given import Given
+from fedward_imaging.datasets.splits.patient_sources import join_patients
 from fedward_imaging.datasets.tables.table_search import find_tables
 from fedward_imaging.datasets.unread.suspects import is_named_for_exclusions
 from fedward_imaging.datasets.voxels.colours import with_colours
@@ -74,10 +75,18 @@ def _as_in_check(snapshot: Snapshot, folder: CaseTable) -> CaseTable:
     for case in folder.cases:
         shown = next((by_file[path] for path in case.image_files if path in by_file), None)
         cases.append(_with_declarations_of(shown, case) if shown else case)
-    own_patients = [case.patient for case in folder.cases + folder.test_cases]
+    scans = [*cases, *folder.test_cases]
+    own = Given.by("the scans without labels", scans, [case.patient for case in folder.cases + folder.test_cases])
     sources = {topic: checked.sources[topic] for topic in ("patients", "split") if topic in checked.sources}
-    folder = replace(folder, cases=tuple(cases), sources={**sources, **folder.sources})
-    return with_joined_patients(folder, own_patients, "the scans without labels")
+    sources |= folder.sources
+    scans, source = join_patients(scans, sources.get("patients", ""), own, len(cases))
+    return replace(
+        folder,
+        cases=tuple(scans[: len(cases)]),
+        test_cases=tuple(scans[len(cases) :]),
+        sources=sources | {"patients": source} if source else sources,
+        split_fault=folder.split_fault or checked.split_fault,
+    )
 
 
 def _with_declarations_of(shown: Case, case: Case) -> Case:

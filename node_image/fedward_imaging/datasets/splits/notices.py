@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import permutations
 from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Checked
-from fedward_imaging.datasets.splits.declared import for_cross_validation
+from fedward_imaging.datasets.description import NO_SPLIT
+from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets.splits.declared import UNCHOSEN_FOLDS
 from fedward_imaging.datasets.splits.patients import joining_digest, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
 from fedward_imaging.datasets.splits.split import declared_splits, split_cases
 from fedward_imaging.datasets.voxels.findings import FINDINGS
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
-from fedward_protocol.splits import Split
+from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 
 
 def notices_of(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> list[SiteFinding]:
@@ -24,7 +27,7 @@ def notices_of(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -
     usable = [each for each in checked if each.is_usable]
     notices = list(folder.notices)
     if data.fold:
-        notices = for_cross_validation(notices, folder)
+        notices = _for_cross_validation(notices, folder)
     notices += reading_notices(folder, checked)
     notices += _copy_notices(folder, checked, data)
     notices += set_aside_notices(folder)
@@ -33,6 +36,45 @@ def notices_of(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -
     if usable:
         notices += _split_notices(folder, checked, data)
     return notices
+
+
+def with_fault_as_notice(folder: CaseTable) -> CaseTable:
+    """Turn the fault of a dataset's split into a warning, for a job whose split is already fixed."""
+    if not folder.split_fault:
+        return folder
+    cause, remedy = folder.split_fault.cause, folder.split_fault.remedy
+    notice = SiteFinding.of(
+        Code.SPLIT_NOT_APPLIED, 1, f"the job keeps its split, but {cause}", f"For a new job, {remedy}."
+    )
+    return replace(folder, split_fault=None, notices=(*folder.notices, notice))
+
+
+def _for_cross_validation(notices: Sequence[SiteFinding], folder: CaseTable) -> list[SiteFinding]:
+    """Return a dataset's warnings for a job with `data.fold`, which never tests the cases that a dataset holds out.
+
+    Advice to choose one of the dataset's own folds would take the patients of that fold out of the test.
+    """
+    kept = []
+    has_own_folds = False
+    for notice in notices:
+        if notice == UNCHOSEN_FOLDS:
+            has_own_folds = True
+        else:
+            kept.append(notice)
+    held_out = [case.name for case in folder.cases if case.is_labelled and case.split in HELD_OUT_SPLITS]
+    ignoring = setting("splitFrom", NO_SPLIT[0])
+    if has_own_folds:
+        message = "the dataset's own folds are not used, because a cross-validation draws its folds itself"
+        remedy = "Do not compare single folds with published results."
+        if not held_out:
+            # That line would also release a test set that must stay untouched.
+            remedy += f" To accept this, add {ignoring} to dataset.json."
+        kept.append(SiteFinding.of(Code.SPLIT_NOT_APPLIED, 1, message, remedy))
+    if has_own_folds or any(case.split == Split.VALIDATION for case in folder.cases):
+        message = "the dataset's own split holds out cases, which no fold tests"
+        remedy = f"If every patient may be trained on and tested in turn, add {ignoring} to dataset.json."
+        kept += finding_about(held_out, Code.CASES_LEFT_OUT, message, remedy)
+    return kept
 
 
 def reading_notices(folder: CaseTable, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:

@@ -10,8 +10,8 @@ from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
-from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_imaging.datasets.description import DESCRIPTION
+from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.patient_patterns import PatientPatternError, find_patient
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_protocol.datasets.identifiers import caseless
@@ -28,7 +28,7 @@ _ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
 def case_patients(folder: CaseTable, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
     """Return each case's patient, as the split uses it. With `checked`, cases with equal images are one patient's."""
     patients = group_cases(folder.cases, data.patient_pattern)
-    return _join(patients, [joining_digest(case, data) for case in checked]) if checked else patients
+    return merge_patients(patients, [joining_digest(case, data) for case in checked]) if checked else patients
 
 
 def joining_digest(checked: Checked[Any], data: Data) -> str | None:
@@ -50,41 +50,15 @@ def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
     of_layout = _group(cases, [_match(_BRATS_OR_BIDS, name) for name in names], list(map(original_name, names)))
     if not pattern:
         return of_layout
-    return _join(_group(cases, [match_given(pattern, name) for name in names], of_layout), of_layout)
+    return merge_patients(_group(cases, [match_given(pattern, name) for name in names], of_layout), of_layout)
 
 
 def _group(cases: Sequence[Case], matched: Sequence[str | None], defaults: Sequence[str]) -> list[str]:
     named = [case.patient or match for case, match in zip(cases, matched, strict=True)]
     patients = [name or default for name, default in zip(named, defaults, strict=True)]
     for links in (matched, named):
-        patients = _join(patients, [link and caseless(link) for link in links])
+        patients = merge_patients(patients, [link and caseless(link) for link in links])
     return patients
-
-
-def declared_patients(folder: CaseTable, description: Description) -> list[str | None]:
-    """Return the patient that dataset.json's map, or else its pattern, gives each case and then each test case.
-
-    Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if the map and the pattern fit no case.
-    """
-    cases = folder.cases + folder.test_cases
-    pattern = description.patient_pattern
-    names = CaseNames(case.name for case in cases)
-    mapped = {names.resolve(name): patient for name, patient in description.patients.items()}
-    found = []
-    for case in cases:
-        patient = mapped.get(normal_name(case.name))
-        if pattern and not patient:
-            patient = match_given(pattern, case.name, f'"patientPattern" in {DESCRIPTION}')
-        found.append(patient)
-    if (pattern or mapped) and not description.patient_level and not any(found[: len(folder.cases)]):
-        raise invalid('has "patients" or a "patientPattern" that fit no case', "use the names of cases, without folder")
-    return found
-
-
-def with_distinct_patients(folder: CaseTable, source: str) -> CaseTable:
-    """Record that `source` declares the cases to be of different patients. Their names, and so the split, stay."""
-    return replace(folder, has_distinct_patients=True).with_source("patients", folder.sources.get("patients", source))
 
 
 def has_declared_patient(case: Case, folder: CaseTable, data: Data) -> bool:
@@ -123,39 +97,13 @@ def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[
     """Merge patients in `cases` wherever `others`, another listing of the same image files, has them as one patient."""
     earlier = {case.image_files: case.patient for case in others if case.images}
     named = [case for case in cases if case.patient]
-    joined = iter(_join([case.patient or "" for case in named], [earlier.get(case.image_files) for case in named]))
+    joined = iter(
+        merge_patients([case.patient or "" for case in named], [earlier.get(case.image_files) for case in named])
+    )
     return [
         replace(case, patient=next(joined), aliases=(*case.aliases, case.patient)) if case.patient else case
         for case in cases
     ]
-
-
-def with_joined_patients(folder: CaseTable, names: Sequence[str | None], source: str) -> CaseTable:
-    """Join the patients whose cases have one patient in `source`. All others keep their names, and so their split.
-
-    `names` has the patient that the source gives each case and then each test case. If it has only one name, and gives
-    it to most cases, that is a placeholder such as "anonymous", which joins nobody.
-    """
-    links = [caseless(name) if name else None for name in names]
-    given = list(filter(None, links))
-    is_placeholder = len(set(given)) == 1 and 2 * len(given) > len(folder.cases)
-    if is_placeholder or len(set(given)) == len(given):
-        return folder
-    cases = folder.cases + folder.test_cases
-    before = group_cases(cases, None)
-    after = _join(before, links)
-    grown = {new for old, new in zip(before, after, strict=True) if old != new}
-    if not grown:
-        return folder
-    joined = tuple(
-        replace(case, patient=new, declared_patient=case.declared_patient or old, aliases=(*case.aliases, old))
-        if new in grown
-        else case
-        for case, old, new in zip(cases, before, after, strict=True)
-    )
-    followed = folder.sources.get("patients")
-    folder = replace(folder, cases=joined[: len(folder.cases)], test_cases=joined[len(folder.cases) :])
-    return folder.with_source("patients", f"{followed}, joined with those of {source}" if followed else source)
 
 
 def check_patients_are_known(folder: CaseTable, data: Data, cases: Sequence[Case]) -> None:
@@ -223,7 +171,7 @@ def match_given(pattern: str, name: str, field: str = "data.patientPattern") -> 
         raise RefusedError(Reason.MALFORMED, f"{field} {error}") from None
 
 
-def _join(patients: list[str], links: Sequence[str | None]) -> list[str]:
+def merge_patients(patients: list[str], links: Sequence[str | None]) -> list[str]:
     """Return each case's patient after merging the patients of all cases that have the same value in `links`.
 
     A merged patient keeps the shortest name, because the name of a copied file is usually longer.

@@ -15,7 +15,7 @@ from fedward_imaging.datasets.description import DESCRIPTION, Description, own_k
 from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.lists.contents import UnreadableError, read_blocks, read_plain_text
+from fedward_imaging.datasets.splits.lists.contents import UnreadableError, read_document, read_plain_text, words_in
 from fedward_imaging.datasets.splits.lists.listings import table_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, name_columns
 from fedward_imaging.datasets.unread.suspects import Kind, Suspect, suspect_of
@@ -28,6 +28,7 @@ from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
 
 _SET_ASIDE = re.compile(r"""set.?aside["']?\s*[:=]\s*(\[[^\]]*|(?:\s*-.*)+|.*)""", re.IGNORECASE)
+_JSON_KEY = re.compile(r'"([^"\n]+)"\s*:')
 _DATE = re.compile(r"20[0-3]\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])")
 _TOP = "at the top of the site's folder"
 _REMEDIES = {
@@ -125,8 +126,10 @@ def _excluded_names(suspect: Suspect) -> set[str]:
     if suspect.kind is Kind.DESCRIPTION:
         lists = ",".join(_SET_ASIDE.findall(read_plain_text(suspect.path)))
         return {name.strip("\"'[]{}- \t\r") for name in re.split(r"[,\n]", lists)}
-    names = set()
-    for block in read_blocks(suspect.path):
+    document = read_document(suspect.path)
+    # A key of JSON may be a case, with the reason as its value.
+    names = set(_JSON_KEY.findall(document.text)) | words_in(document.text)
+    for block in document.blocks:
         table = table_of(suspect.path, block)
         names |= {cell for column in name_columns(table) for cell in table.cells(column)}
         cells = {cell for row in (block.keys, *block.rows) for cell in row}

@@ -288,7 +288,7 @@ def test_a_table_that_is_not_followed_stops_or_warns_and_one_without_a_split_is_
     with pytest.raises(RefusedError, match="names no case"):
         split_of(tmp_path)
     write_table(nnunet(tmp_path, validation=entries(NAMES[:1])))
-    assert (split_of(tmp_path).validation, warnings_of(tmp_path)) == (["case0"], {"SplitNotApplied": 4})
+    assert (split_of(tmp_path).validation, warnings_of(tmp_path)) == (["case0"], {"SplitNotApplied": 1})
     (tmp_path / "meta.csv").write_text("image_id;protocol\ncase0;split bolus")
     assert split_of(tmp_path).validation == ["case0"]
 

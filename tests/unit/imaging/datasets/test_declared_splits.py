@@ -1,9 +1,10 @@
-"""A plain split is followed, a doubtful one gets a warning, and other files are ignored."""
+"""A plain split is followed, one in another form stops the site, and other files stop nothing."""
 
 import gzip
 import json
 import os
 import pickle
+import re
 from collections import OrderedDict
 
 import numpy as np
@@ -13,6 +14,7 @@ from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, noise, save, split_of
 
 from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
@@ -86,19 +88,12 @@ def root(tmp_path):
         {"split.json": LISTS | {"test": [*TEST, "c99"], "seed": 12}},
         {"Split.json.txt": [json.dumps(LISTS)]},
         lists("{}_vol.txt", "case00{n}"),
-        {"wide.csv": [",".join([word, *names]) for word, names in LISTS.items()]},
-        {"wide.txt": [" ".join([f"{word}:", *names]) for word, names in LISTS.items()]},
         {"padded.csv": table("case,split", "{name},{word}\0")},
         {"test.txt": ["10. c20", "11. c21"], "val.txt": ["10 c18", "11 c19", "12 c99"], "train.txt": TRAIN},
         lists("lists/{}/liver.txt"),
         lists("ids.{}"),
-        lists("{}Channels_t1.cfg", "../images/{name}.png"),
-        lists("{}.odgt", '{{"fpath_img": "images/{name}.png"}}'),
-        {"nested.json": [{"image": name, "meta": {"split": word}} for name, word in WORDS.items()]},
         {"usage.csv": [row.replace("test", "Independent test") for row in table("case,usage", "{name},{word}")]},
         {"Meier/split.json": LISTS},
-        {"by_case.json": WORDS},
-        {"records.json": {"cases": {name: {"age": 12, "subset": word} for name, word in WORDS.items()}}},
         {"data.json": {word: [{"image": [f"/x/{name}_0000.nii"]} for name in names] for word, names in LISTS.items()}},
         {
             f"coco_{word}.json": {
@@ -108,13 +103,7 @@ def root(tmp_path):
             for word, names in LISTS.items()
         },
         {"site-1.json": {"train": TRAIN[:4], "val": VAL}, "site-2.json": {"train": TRAIN[4:], "test": TEST}},
-        {"rows.jsonl": table("", '{{"file": "{name}.png", "split": "{word}"}}')},
-        {"broken.jsonc": ["// a comment", json.dumps(LISTS)]},
-        {"lists.yaml": ["val: [c18, c19]", "test:", "  - c20", "  - c21", "sizes: [10, 11]"]},
         {"sections.txt": ["[Training]", *TRAIN, "# Validation (2)", *VAL, "Hold-out", *TEST]},
-        {"cases.yaml": table("", "- image: {name}\n  split: {word}")},
-        {"lists.toml": ["val = 'c18, c19'", "[test]", "ids = ['c20', 'c21']"]},
-        {"lists.yml": ["val: c18", "val: c19", "test:", "  images: c20, c21"]},
         lists("{}_renamed.txt", "/content/images/c%{n}.jpg"),
         column("cohort", "training", "internal validation", "External validation"),
         {"split_columns.tsv": ["val\ttest", "c18\tc20", "c19\tc21"]},
@@ -127,7 +116,7 @@ def root(tmp_path):
     ],
     ids=first_name,
 )
-def test_a_split_is_followed_in_any_form(root, files):
+def test_a_split_is_followed_in_a_plain_form(root, files):
     assert read(root, files) == (WHOLE, 0)
 
 
@@ -145,39 +134,24 @@ def test_sheets_may_be_named_after_the_splits(root):
     ("files", "splits", "warnings"),
     [
         ({"train_val_list.txt": TRAIN + VAL, "test_list.txt": TEST}, TESTED, 0),
-        ({"dev.txt": TRAIN + VAL, "test.txt": TEST}, TESTED, 0),
-        ({"flags.csv": ["case,is_test", *(f"{name},{name in TEST}" for name in NAMES)]}, TESTED, 0),
         ({"split.json": {"training": TRAIN, "validation": [], "test": TEST}}, "........--XX", 0),
         ({"split.json": {"training": NAMES, "validation": []}}, "tttttttttttt", 0),
         ({"split.json": {"training": [], "validation": VAL}}, "--------VV--", 0),
-        ({"split.json": {"training": NAMES, "validation": [], "test": TEST}}, TESTED, 1),
-        ({"split.json": LISTS, "tables/meta.csv": ["image_id,split", "c10,test", "c11,train"]}, WHOLE, 1),
         ({"split.csv": [row.replace("train", "A") for row in table("case,group", "{name},{word}")]}, DRAWN, 1),
         ({"testdata.txt": TEST}, TESTED, 0),
         ({"Hold-Out.txt": ["c20, second opinion", "c21, blurred"]}, TESTED, 0),
-        ({"holdout_flags.csv": ["case,holdout", *(f"{name},{name in TEST}" for name in NAMES)]}, TESTED, 0),
         ({"test.txt": ["['c17' 'c18' 'c19'", " 'c20' 'c21']"]}, ".......XXXXX", 0),
         ({"test.txt": ["c17, c18, c19,", "c20, c21"]}, ".......XXXXX", 0),
         ({"test.txt": ["18, 19", "20, 21"]}, DRAWN, 1),
-        ({"test.txt": ["c18 - c21"]}, "........X...", 1),
-        ({"test.txt": ["c18 to 21"]}, "........X...", 1),
-        ({"split.json": {"test": TEST, "external": VAL}}, TESTED, 1),
-        (column("cohort", "training", "internal validation", "temporal validation"), "ttttttttVVVV", 1),
-        (column("split", "derivation", "external", "test"), TESTED, 1),
-        (column("is_valid", 0, 1, 0), "ttttttttVVtt", 0),
         (column("is_valid", 1, 0, 1), DRAWN, 1),
         ({"train.txt": TRAIN, "test.txt": TEST, "needs_validation.txt": VAL}, "........--XX", 1),
         ({"short.csv": ["case,set", "c19,Tr", "c20,Ts", "c21,Ts"]}, TESTED, 0),
-        ({"test.xls": b"?", "val.txt": VAL}, "ttttttttVVtt", 1),
-        ({"splits.npz": b"?"}, DRAWN, 1),
         (lists("{}.txt", "{name} 0.{n}"), WHOLE, 0),
         ({"test.txt": ["Smith", "Jones"]}, DRAWN, 1),
-        ({"liver_test.txt": NAMES}, DRAWN, 1),
         ({"results/summary.json": {"test": {"c10": {"Dice": 0.8}}, "val": {"c11": 0.7}}}, DRAWN, 1),
         ({"results/val_dice.csv": ["case,dice", "c10,0.8"]}, DRAWN, 1),
         ({"results/test.csv": ["image,y_true,y_pred", "c10,1,0"]}, DRAWN, 1),
         ({"results/val.txt": ["c10 0.81", "c11 0.75"]}, DRAWN, 1),
-        ({"counts.json": {"train": 10, "val": 11, "test": "12"}}, DRAWN, 1),
         ({"quality.csv": table("case,status,remark", "{name},valid,PCR test positive")}, DRAWN, 1),
         ({"train_ill.txt": TRAIN[:4], "val_ill.txt": VAL, "train_fit.txt": TRAIN[4:], "test_fit.txt": TEST}, WHOLE, 0),
         ({"sizes.csv": ["train,val,test", "20,10,11"]}, DRAWN, 1),
@@ -188,16 +162,10 @@ def test_sheets_may_be_named_after_the_splits(root):
         ({"val.txt": VAL}, "ttttttttVVtt", 0),
         ({"test.txt": [*TEST, "cl9"]}, TESTED, 1),
         ({"a.csv": ["case,split", "c10,train", "c11,external", "c12,", "c13,test"]}, ".-.X........", 0),
-        ({"Meier.json": LISTS, "old/test.txt": ["c10"]}, WHOLE, 1),
         ({"split.json": LISTS, "old/test.txt": ["c10"]}, WHOLE, 1),
-        ({"split.json": LISTS | {"train": NAMES}}, WHOLE, 1),
         ({"a.json": LISTS, "dataset.json": {"patients": {"c10": "P", "c18": "P"}}}, "-tttttttVVXX", 0),
-        ({"cv.json": [{"train": each["train"], "test": each["val"]} for each in FOLDS]}, "XXXX........", 1),
         ({"Meier.json": {"train": ["P1", "P2"], "test": ["P3"]}}, DRAWN, 1),
-        ({"positions.json": {"train": list(range(10)), "test": [10, 11]}}, DRAWN, 1),
-        ({"test.txt": NAMES}, DRAWN, 1),
         ({"Meier split.pdf": b"%PDF"}, DRAWN, 1),
-        ({"README.txt": ["train/", "  c10.png", "test/", "  c11.png"]}, DRAWN, 1),
         ({"val.csv": ["image,MEL,NV", "c11,0.3,0.7"]}, DRAWN, 1),
         ({"train_indexes.csv": ["indexes", "0", "12"], "test_indexes.csv": ["indexes", "10"]}, DRAWN, 1),
         ({"dataset.json": {"labels": {"test": [10, 255]}}}, DRAWN, 0),
@@ -206,21 +174,83 @@ def test_sheets_may_be_named_after_the_splits(root):
     ],
     ids=first_name,
 )
-def test_partial_conflicting_and_doubtful_splits(root, files, splits, warnings):
+def test_partial_and_overruled_splits_and_files_with_other_purposes(root, files, splits, warnings):
     assert read(root, files) == (splits, warnings)
 
 
-@pytest.mark.parametrize("files", [{"split.json": [NAMES]}, {"holdout.txt": ["4711"]}], ids=first_name)
-def test_a_plainly_named_list_that_cannot_be_placed_stops(root, files):
-    with pytest.raises(RefusedError, match="splitFrom"):
+def refusal_of(root, files):
+    """Return what the site is told, and the lines for dataset.json that it is offered."""
+    with pytest.raises(RefusedError, match="splitFrom") as refused:
         read(root, files)
+    assert "Meier" not in str(refused.value)
+    explanation = explain(refused.value)
+    lines = re.findall(r'"split\w+": (?:\[.*?\]|".*?")', explanation)
+    return explanation, [json.loads(f"{{{line}}}") for line in lines]
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"Meier.yaml": ["val: [c18, c19]", "test:", "  - c20", "  - c21"]},
+        {"config.toml": ["val = [18, 19]", "test = [20, 21]"]},
+        {"rows.jsonl": table("", '{{"file": "{name}.png", "split": "{word}"}}')},
+        {"broken.jsonc": ["// a comment", json.dumps(LISTS)]},
+        {"by_case.json": WORDS},
+        {"notes.txt": [" ".join([f"{word}:", *names]) for word, names in LISTS.items()]},
+        {"wide.csv": [",".join([word, *names]) for word, names in LISTS.items()]},
+        {"testChannels_t1.cfg": [f"../images/{name}.png" for name in TEST]},
+        {"test.txt": ["c18 - c21"]},
+        {"split.json": {"test": TEST, "external": VAL}},
+        {"split.json": [NAMES]},
+        {"splits.npz": b"?"},
+        {"holdout.txt": ["4711"]},
+        {"positions.json": {"train": list(range(10)), "test": [10, 11]}},
+    ],
+    ids=first_name,
+)
+def test_a_split_in_another_form_stops_until_it_is_ignored(root, files):
+    explanation, [line] = refusal_of(root, files)
+    assert first_name(files) in explanation
+    assert read(root, {"dataset.json": line}) == (DRAWN, 0)
+
+
+@pytest.mark.parametrize(
+    ("files", "choices"),
+    [
+        (column("is_test", 0, 0, 1), [DRAWN, TESTED]),
+        (column("cohort", "training", "internal validation", "temporal validation"), [DRAWN, "ttttttttVVVV"]),
+        ({"test.txt": NAMES}, [DRAWN, "XXXXXXXXXXXX"]),
+        ({"Meier.json": LISTS, "test.txt": ["c10"]}, [WHOLE, "X...........", DRAWN]),
+        (column("split,subset", "train,test", "val,train", "test,train"), [WHOLE, "XXXXXXXX....", DRAWN]),
+        ({"split.json": LISTS | {"train": NAMES}}, [DRAWN]),
+    ],
+    ids=["flags", "cohorts", "every case", "two files", "two columns", "two lists"],
+)
+def test_an_unclear_or_disputed_split_stops_with_a_line_for_each_choice(root, files, choices):
+    _, lines = refusal_of(root, files)
+    assert [read(root, {"dataset.json": line}) for line in lines] == [(splits, 0) for splits in choices]
+
+
+def test_notes_scripts_and_settings_stop_nothing(tmp_path):
+    for folder, numbers in (("train", NUMBERS[:8]), ("valid", NUMBERS[8:11]), ("test", NUMBERS[11:])):
+        lay_out(tmp_path, folder + "/images/c{n}.png", folder + "/masks/c{n}.png", numbers)
+    files = {
+        "README.md": ["train: c10, c11", "test: c12"],
+        "train.py": [f"TEST = {TEST}"],
+        "evaluate": ["#!/bin/sh", "train=c10.png", "test=c11.png"],
+        "data.yaml": ["train: ../train/images", "val: ../valid/images", "test: test", "size: [10, 12]"],
+    }
+    assert read(tmp_path, files) == ("ttttttttVVVX", 0)
+
+
+def test_a_readme_that_divides_most_cases_gets_a_warning(root):
+    assert read(root, {"README.txt": [f"{word}: {', '.join(names)}" for word, names in LISTS.items()]}) == (DRAWN, 1)
 
 
 @pytest.mark.parametrize(
     ("files", "followed", "ignored"),
     [
         ({"needs_validation.txt": VAL}, "ttttttttVVtt", DRAWN),
-        ({"notes.txt": ["Meeting of 3 May", "validate: c18, c19"], "test.txt": TEST}, WHOLE, TESTED),
         ({"interrater_test.txt": TEST, "val.txt": VAL}, WHOLE, "ttttttttVVtt"),
         ({"columns.tsv": ["val\ttest", "c18\tc20", "c19\tc21"]}, WHOLE, DRAWN),
         (column("training", "yes", "yes", "no"), TESTED, DRAWN),
@@ -231,9 +261,7 @@ def test_a_plainly_named_list_that_cannot_be_placed_stops(root, files):
         ),
         ({"train.txt": TRAIN, "needs_validation.txt": VAL}, "ttttttttVV--", "........----"),
         ({"train_failed.txt": ["c10"], "val_failed.txt": ["c11"]}, "tV----------", DRAWN),
-        ({"notes.txt": ["train: c10", "test: c11"]}, ".X----------", DRAWN),
         ({"test.csv": ["case,probability", "c20,high", "c21,low"]}, TESTED, DRAWN),
-        (column("train,test", "1,0", "1,0", "1,1"), TESTED, DRAWN),
         (column("in_test", 0, 0, 1), TESTED, DRAWN),
         (column("test", 0, 0, 1), TESTED, DRAWN),
         (column("comment", "", "", "test"), TESTED, DRAWN),
@@ -262,10 +290,13 @@ def test_the_warning_about_unlisted_cases_quotes_a_name_that_fits_none(root):
     assert "x21" not in warning.message + warning.remedy
 
 
-@pytest.mark.parametrize(("last", "expected"), [("external", (WHOLE, 0)), ("temporal", ("ttttttttVVVV", 1))])
-def test_a_table_of_classes_has_the_same_rule_for_cohorts(tmp_path, last, expected):
-    files = column("grade,split", "a,train", "b,internal validation", f"a,{last} validation", file="labels.csv")
-    assert read(lay_out(tmp_path, "images/c{n}.png", ""), files, {"grade": ()}) == expected
+def test_a_table_of_classes_has_the_same_rule_for_cohorts(tmp_path):
+    def cohorts(last):
+        return column("grade,split", "a,train", "b,internal validation", f"a,{last} validation", file="labels.csv")
+
+    assert read(lay_out(tmp_path, "images/c{n}.png", ""), cohorts("external"), {"grade": ()}) == (WHOLE, 0)
+    with pytest.raises(RefusedError, match="cohorts"):
+        read(tmp_path, cohorts("temporal"), {"grade": ()})
 
 
 def test_a_table_of_cases_has_the_same_rule_for_cohorts(root):
@@ -310,8 +341,6 @@ def pickled_folds(protocol):
         {f"tn3k-trainval-fold{at}.json": each for at, each in enumerate(FOLDS)},
         {f"fold_{at}/{word}.txt": names for at, each in enumerate(FOLDS) for word, names in each.items()},
         {f"liver_val_fold{at}.txt": each["val"] for at, each in enumerate(FOLDS)},
-        {"cv.yaml": [f"- train: {each['train']}\n  val: {each['val']}" for each in FOLDS]},
-        {"cv.toml": [f"[[fold]]\ntrain = {each['train']}\nval = {each['val']}" for each in FOLDS]},
         {"cv.csv": ["case,kFold", *(f"{name},{at // 4}" for at, name in enumerate(NAMES))]},
     ],
     ids=first_name,
@@ -326,7 +355,7 @@ def test_a_pickle_runs_nothing(root):
         def __reduce__(self):
             return os.mkdir, (str(root / "ran"),)
 
-    assert read(root, {"splits.pkl": pickle.dumps({"test": [Call()]})}) == (DRAWN, 1)
+    refusal_of(root, {"splits.pkl": pickle.dumps({"test": [Call()]})})
     assert not (root / "ran").exists()
 
 

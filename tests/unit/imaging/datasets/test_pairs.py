@@ -249,7 +249,6 @@ def test_a_table_for_each_side_gives_split_and_patients(tmp_path):
         ("Meier.csv", "file,patient\n10.png,A\n11.png,A\n10.png,B\n", "PatientUnknown"),
         ("Meier.csv", "file,patient,note\n10.png,A,small, round\n11.png,A,\n", "PatientUnknown"),
         ("Meier.csv", "file,split\n10.png,0\n11.png,1\n", "SplitNotApplied"),
-        ("lists/val.txt", "98\n99\n", "SplitNotApplied"),
         ("test_notes.txt", "Drawn by two readers.\n", None),
     ],
 )

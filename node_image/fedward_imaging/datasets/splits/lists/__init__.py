@@ -1,4 +1,5 @@
-"""Read the files that put cases or patients under train, val or test, whatever their names and formats.
+"""Read the lists of a split.
 
-Finding and parsing such files belong here. The rest of `splits` combines them with the other sources of a split.
+`contents` parses a file, `listings` finds its rows under words such as "test", `matching` finds their cases, and
+`search` decides whether they are followed. `folds` chooses a published fold, and `objections` words what went wrong.
 """

@@ -92,7 +92,7 @@ class CaseFinder:
         """Return whether any image file or its folder has this name, even if it belongs to no case."""
         return _stem(name) in self._image_names
 
-    def folder_split(self, position: int) -> str | None:
+    def folder_split(self, position: int) -> Split | None:
         """Return the split that a case's folders are named after."""
         return folder_split(self._folders[position])
 
@@ -176,7 +176,7 @@ class CaseFinder:
             return True
         return is_class_of(self.cases[min(matches)], name)
 
-    def _disambiguate(self, matches: Found, split: str | None, list_folder: Path) -> Found:
+    def _disambiguate(self, matches: Found, split: Split | None, list_folder: Path) -> Found:
         """Choose among equal names, which occur if each split or each centre numbers its scans from 1."""
         patients = {self.cases[position].patient or position for position in matches}
         if len(patients) < 2:
@@ -195,7 +195,7 @@ class CaseFinder:
     def _lies_below(self, position: int, folder: Path) -> bool:
         return any(folder in path.parents for path in self.cases[position].files)
 
-    def _without_training_namesakes(self, matches: Found, name: str, split: str | None) -> Found:
+    def _without_training_namesakes(self, matches: Found, name: str, split: Split | None) -> Found:
         """Drop the training cases if a held-out name belongs to a scan in that split's folder, which is no case.
 
         Such a scan, for example one without a mask, is what the list means, and not train/1 of the same name.
