@@ -99,7 +99,7 @@ def _check_unexchanged(model: Model, current: Job) -> UnexchangedTensors:
         # Those of the built-in networks are constants, and `fedward predict` restores them.
         return UnexchangedTensors()
     unexchanged = find_unexchanged(model, current.weights)
-    for _, warning in unexchanged.warnings():
+    for warning in unexchanged.warnings():
         sys.stderr.write(f"warning: {warning}\n")
     return unexchanged
 

@@ -93,8 +93,8 @@ def find_unexchanged(model: Model, initial: Path | None) -> UnexchangedTensors:
         if stored.shape == values.shape and not np.array_equal(values, stored):
             lost.append(name)
     if lost:
-        advice = describe_lost(lost)
-        raise RefusedError(Reason.TRAINING_FAILED, advice.statement, advice.remedy)
+        finding = describe_lost(lost)
+        raise RefusedError(Reason.TRAINING_FAILED, finding.message, finding.remedy)
     return UnexchangedTensors(names=tuple(own))
 
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from fedward_autoconfig.estimate.costs import GPU, ONE_CORE
 from fedward_autoconfig.estimate.phases import Phase, estimate_site, round_steps
 from fedward_autoconfig.segmentation.transfers import ASSUMED_STEP_S
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan
 
 SPREAD = 2
@@ -82,7 +82,7 @@ def show_phases(seconds: Mapping[Phase, float]) -> str:
     return ", ".join(f"{name} {share:.0%}" for name, share in shares.items() if share >= 0.01)
 
 
-def short_deadline_warning(plan: Plan, sites: Iterable[Statistics]) -> Iterator[str]:
+def short_deadline_warning(plan: Plan, sites: Iterable[Statistics]) -> Iterator[Finding]:
     """Yield a warning if the deadline would leave the largest site out of the rounds, even on a GPU."""
     if plan.rounds.quorum == len(plan.training_sites) or not plan.rounds.count:
         return
@@ -90,7 +90,7 @@ def short_deadline_warning(plan: Plan, sites: Iterable[Statistics]) -> Iterator[
     steps = max((round_steps(plan, site) for site in known), default=0)
     step_s = max((work.gpu_step_s for site in known if (work := site_work(plan, site))), default=ASSUMED_STEP_S)
     if (seconds := steps * step_s) > plan.rounds.deadline_s:
-        yield Advice(
+        yield doubt(
             "the largest site may miss rounds.deadline in every round and contribute nothing to the model: its "
             f"{steps:,} steps take about {seconds:,.0f} s at {step_s:.2g} s per step",
             "lengthen the deadline, or give all sites the same, smaller training.localSteps",

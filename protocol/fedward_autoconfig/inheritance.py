@@ -21,6 +21,7 @@ from fedward_protocol.classifier import show_target
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Network, Normalization, Plan, Target
 from fedward_protocol.plan.effects import fields_where
 from fedward_protocol.plan.scaling import normalization_of
@@ -155,7 +156,7 @@ def inherited_fields(choices: Iterable[Choice]) -> tuple[str, ...]:
     return tuple(choice.field for choice in choices if choice.reason.startswith(REASON))
 
 
-def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
+def contradictions(plan: Plan, earlier: EarlierModel) -> list[Finding]:
     """Return a warning for each setting in which `plan` differs from the job that trained `model.initial`.
 
     Only settings that affect the model's predictions are compared, such as network, preprocessing and thresholds.
@@ -181,16 +182,20 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
     if keeps_all_channels(plan):
         del own["data.modalities"]
     warnings = [
-        f"{field} is {_shown(value)}, but model.initial has {_shown(theirs[field])}, so {effect}"
+        doubt(f"{field} is {_shown(value)}, but model.initial has {_shown(theirs[field])}, so {effect}")
         for field, value in own.items()
         if field in theirs and value != theirs[field]
     ]
     if only_evaluates and plan.training.channel_dropout and not earlier.plan.training.channel_dropout:
-        warnings.append("model.initial was trained without training.channelDropout, so it needs all of its channels")
+        warnings.append(
+            doubt("model.initial was trained without training.channelDropout, so it needs all of its channels")
+        )
     warnings += rules_of(task).contradictions(plan, earlier)
     if earlier.plan.model.local and not earlier.has_local_layers:
         local = ", ".join(earlier.plan.model.local)
-        warnings.append(f"model.initial lacks the trained values of {local}, which stayed at its sites, so {effect}")
+        warnings.append(
+            doubt(f"model.initial lacks the trained values of {local}, which stayed at its sites, so {effect}")
+        )
     return warnings
 
 

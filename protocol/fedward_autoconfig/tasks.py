@@ -27,6 +27,7 @@ from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.spec.settings import Settings
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.tasks import BuiltInTask, TaskName
 
@@ -50,11 +51,11 @@ class TaskRules:
 
     configure: Callable[[Draft, CombinedStatistics, float], None]
     conflicts: Callable[[Settings], Iterable[tuple[str, str]]]
-    cautions: Callable[[Plan, Sequence[Statistics]], Iterable[str]] = lambda *_: ()
+    cautions: Callable[[Plan, Sequence[Statistics]], Iterable[Finding]] = lambda *_: ()
     inherit: Callable[[Draft, EarlierModel, Sequence[Statistics]], bool] = lambda *_: False
-    contradictions: Callable[[Plan, EarlierModel], Iterable[str]] = lambda *_: ()
+    contradictions: Callable[[Plan, EarlierModel], Iterable[Finding]] = lambda *_: ()
     choose_labels: Callable[[Draft, CombinedStatistics], object] = lambda *_: None
-    initial_cautions: Callable[[Plan], Iterable[str]] = lambda *_: ()
+    initial_cautions: Callable[[Plan], Iterable[Finding]] = lambda *_: ()
     initial_conflicts: Callable[[Plan, EarlierModel | None], Iterable[str]] = lambda *_: ()
 
 

@@ -1,4 +1,14 @@
-"""Errors, warnings and notes: their one type, and their codes. Of a dataset, only codes and counts leave a site."""
+"""Errors, warnings and notes: their one type, and a row for each code.
+
+To add a warning:
+
+1. Give its code a row in `Code`, with a sentence if it is about a dataset. Only that code and a count leave a site.
+2. Make a `Finding` where the fact is found. About a dataset, use `finding_about`, whose `SiteFinding` keeps the names
+   of cases and files apart. About a job's settings, use `doubt`.
+3. Add the code to docs/reference/troubleshooting.md.
+
+Decide by a finding's code and its marks, and never by its words.
+"""
 
 from __future__ import annotations
 
@@ -211,9 +221,20 @@ class Finding(Record):
         """Return a copy with other values of these fields."""
         return self.model_copy(update=fields)
 
+    @property
+    def text(self) -> str:
+        """The message and the remedy, without the sites."""
+        # A log or a condition has a statement without a full stop, and a report has whole sentences.
+        separator = " " if self.message.endswith(".") else "; "
+        return separator.join(filter(None, (self.message, self.remedy)))
+
     def __str__(self) -> str:
-        text = f"{self.message} {self.remedy}".rstrip()
-        return f"{self.where}: {text}" if self.sites else text
+        return f"{self.where}: {self.text}" if self.sites else self.text
+
+
+def doubt(statement: str, remedy: str = "") -> Finding:
+    """Return a warning about a job's settings, with which it runs, but perhaps not as meant."""
+    return Finding(code=Code.SETTINGS_DOUBTFUL, message=statement, remedy=remedy)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,22 +10,21 @@ from collections.abc import Iterable, Iterator
 
 from pydantic import BaseModel, ValidationError
 
-from fedward_protocol.advice import Advice
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.tensors import Layout
 from fedward_protocol.text import listed
 
-NOT_EXCHANGED = "TensorsNotExchanged"
 _KEY = "fedward.unexchanged"
 
 
-def describe_lost(names: Iterable[str]) -> Advice:
+def describe_lost(names: Iterable[str]) -> Finding:
     """Return cause and remedy for tensors that have other values in `model.initial` than in the program's model."""
-    return Advice(
-        f"the values of {listed(names)} in model.initial do not reach the sites, because integer and boolean tensors "
-        "are not exchanged, and the program builds other values",
-        "load them in the program from a file in the job's image, store them as floating-point tensors, or remove them "
-        "from model.initial if they are only counters",
+    return Finding(
+        code=Code.INITIAL_VALUES_LOST,
+        message=f"the values of {listed(names)} in model.initial do not reach the sites, because integer and "
+        "boolean tensors are not exchanged, and the program builds other values",
+        remedy="load them in the program from a file in the job's image, store them as floating-point tensors, or "
+        "remove them from model.initial if they are only counters",
     )
 
 
@@ -56,10 +55,10 @@ class UnexchangedTensors(BaseModel, frozen=True):
         # Hugging Face's loaders refuse metadata that name no format.
         return {"format": "pt", _KEY: self.model_dump_json()}
 
-    def warnings(self) -> Iterator[tuple[str, Advice]]:
-        """Yield the code and the text of each warning, the graver one first."""
+    def warnings(self) -> Iterator[Finding]:
+        """Yield the warnings, the graver one first."""
         if self.lost:
-            yield Code.INITIAL_VALUES_LOST, describe_lost(self.lost)
+            yield describe_lost(self.lost)
         others = [name for name in self.names if name not in self.lost]
         if others:
             statement = (
@@ -70,4 +69,4 @@ class UnexchangedTensors(BaseModel, frozen=True):
                 "if they are constants, load the final model with strict=False; if they are random or change in "
                 "training, store them as floating-point tensors"
             )
-            yield NOT_EXCHANGED, Advice(statement, remedy)
+            yield Finding(code="TensorsNotExchanged", message=statement, remedy=remedy)

@@ -472,7 +472,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
     release = site.part.update.release if site.part else None
     steps = site.part.update.report.steps if site.part else 0
     if release and (added := added_filter_warning(state.plan, release.filters, steps)):
-        statement, remedy = (f"{each[0].upper()}{each[1:]}." for each in (added.statement, added.remedy))
+        statement, remedy = (f"{each[0].upper()}{each[1:]}." for each in (added.message, added.remedy))
         status.update_verdicts.add(reason=FILTERS_ADDED, statement=statement, remedy=remedy, rounds=1)
     if connection.progress is not None:
         status.progress.CopyFrom(connection.progress)

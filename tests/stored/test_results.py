@@ -156,3 +156,18 @@ def test_a_stored_warning_keeps_its_count_and_its_severity(tmp_path):
         ("warning", "Stray; 2 cases affected."),
         ("note", "Tiny."),
     ]
+
+
+@pytest.mark.parametrize(
+    ("cause", "test"),
+    [
+        ("no result arrived before the job ended; repeat the command to run that test", "missing"),
+        ("there is no test patient, or fewer than minCases", "empty"),
+    ],
+)
+def test_a_stored_result_still_says_why_it_lacks_a_test(cause, test, tmp_path):
+    out = runs.restore("run", "0.12.0", tmp_path)
+    problem = {"reason": "NotEvaluated", "detail": f"the test leaves out north: {cause}"}
+    (out / "result.json").write_text(json.dumps(runs.stored_result(out) | {"problems": [problem]}))
+
+    assert [each.test for each in read_result(out).problems] == [test]

@@ -30,6 +30,7 @@ from fedward_cli.errors import FAILED, INTERRUPTED, InputError, printable
 if TYPE_CHECKING:
     from fedward_cli.jobs.job_file import JobFile
     from fedward_cli.records import Result
+    from fedward_protocol.findings import Finding
 
 
 def register(app: typer.Typer) -> None:
@@ -253,7 +254,7 @@ def _save(job: JobFile, file: Path, *, has_own_policies: bool) -> None:
         warn(f"warning: {warning}")
 
 
-def _summarise(result: Result, folder: Path, printed: list[str]) -> int:
+def _summarise(result: Result, folder: Path, printed: list[Finding]) -> int:
     """Print how a run ended, and return the exit code."""
     from fedward_cli.report.content import Report
     from fedward_cli.runs import Run

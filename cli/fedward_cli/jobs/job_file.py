@@ -32,6 +32,7 @@ from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import awaits_choice, violates_privacy
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.parsing import yaml_text
 from fedward_protocol.plan import Ancestor, Plan, Script
 from fedward_protocol.plan.evaluation import training_sites
@@ -171,15 +172,15 @@ class JobFile:
         """The fields of the spec that the user has set, without those that `model.auto` has chosen."""
         return self.configuration.given if self.configuration else given_fields(self.job.spec)
 
-    def cautions(self, plan: Plan | None = None, *, has_run: bool = False) -> list[str]:
+    def cautions(self, plan: Plan | None = None, *, has_run: bool = False) -> list[Finding]:
         """Return the warnings about doubtful settings in `plan`, which defaults to this job's plan.
 
         If only a hub can resolve the plan, only the spec is checked, which finds fewer of them. Once the job
         `has_run`, its results show which scores were withheld, so they are no longer predicted.
         """
-        of_spec = [warning] if (warning := assumed_direction(self.job.spec)) else []
+        of_spec = [doubt(warning)] if (warning := assumed_direction(self.job.spec)) else []
         if self.omits_declared_test:
-            of_spec.append(_TEST_OMITTED)
+            of_spec.append(doubt(_TEST_OMITTED))
         if self.site_data and not has_run:
             of_spec += Outlook(plan or self.plan(), self.site_sizes()).warnings()
         if self.needs_hub or self.job.spec.model.script or not (self.weights or self.configuration):

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import JobFile
-from fedward_operator.hub.numbering import Mismatch, Numbering, compare_numberings, reads_files_itself
+from fedward_operator.hub.numbering import Numbering, compare_numberings, reads_files_itself
 from fedward_protocol.findings import Finding, SiteFinding
 
 
 def check_numbering(job: JobFile) -> None:
     """Raise InputError if the job would mix up labels, channels or classes that its sites number differently."""
-    if fatal := [f"{each} [{each.code}]" for each in _mismatches(job) if each.is_fatal]:
+    if fatal := [f"{each.text} [{each.code}]" for each in _mismatches(job) if each.severity == "error"]:
         raise InputError(*fatal)
 
 
@@ -20,10 +20,10 @@ def raw_label_findings(job: JobFile) -> Iterator[SiteFinding]:
     """Warn about the differences with which a job runs, because it may convert the numbers, or has begun."""
     for each in _mismatches(job):
         remedy = f"{each.remedy[0].upper()}{each.remedy[1:]}."
-        yield SiteFinding(Finding(code=each.code, sites=each.sites, message=each.message, remedy=remedy))
+        yield SiteFinding(each.changed(severity="warning", remedy=remedy))
 
 
-def _mismatches(job: JobFile) -> Iterator[Mismatch]:
+def _mismatches(job: JobFile) -> Iterator[Finding]:
     plan = job.plan()
     folders = {site: job.data_folder(site) for site in plan.sites}
     if len(folders) < 2 or not reads_files_itself(plan):

@@ -11,11 +11,11 @@ from pathlib import Path
 
 from rich.filesize import decimal
 
-from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import SOLVER_MEMORY, changed_rows
 from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
 from fedward_protocol.encodings.patches import MOST_CHANGED
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
+from fedward_protocol.findings import Finding
 from fedward_protocol.narrow_words import has_narrow_words
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
@@ -86,17 +86,21 @@ def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filte
         "wholeJob": decimal(total),
     }
     if warning := noise_warning(plan, model, required):
-        section["warning"] = str(warning)  # YAML takes no subclass of str
+        section["warning"] = str(warning)
     return section
 
 
-def noise_warning(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> str | None:
+def noise_warning(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> Finding | None:
     """Return a warning if the noise of any site's filters reaches tensors that the program has frozen."""
     changed = {name for filters in _chains(plan, required) for name in _update(plan, model, filters)}
     noisy = model.frozen & changed
     if not noisy or not plan.rounds.count:
         return None
-    return Advice(f"noise changes frozen tensors such as {min(noisy)}", "name the others in model.trainable")
+    return Finding(
+        code="FrozenTensorsChanged",
+        message=f"noise changes frozen tensors such as {min(noisy)}",
+        remedy="name the others in model.trainable",
+    )
 
 
 def _masked_nbytes(plan: Plan, layout: Layout, updates: Sequence[Shares], *, has_noise: bool) -> tuple[int, int]:

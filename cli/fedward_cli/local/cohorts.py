@@ -17,7 +17,6 @@ from fedward_cli.records import Problem
 from fedward_protocol.datasets.cohort import KEY_NBYTES
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
-from fedward_protocol.findings import Code
 from fedward_protocol.plan import Plan
 
 SCORED_AFTER_TRAINING = "ScoredAfterTraining"
@@ -46,7 +45,7 @@ def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
     """Yield a problem for each way in which a site's data have changed since the run began."""
     for site in plan.sites:
         for note in cohort_of(folder, site).notes():
-            yield Problem.of(Code.DATA_CHANGED, note, site=site)
+            yield Problem.of(note, site=site)
 
 
 def earlier_runs(folder: Folder) -> Iterator[Folder]:

@@ -34,9 +34,9 @@ from fedward_cli.records import (
     scores_of,
     write_record,
 )
-from fedward_protocol.advice import Advice
+from fedward_cli.terminal.view import View
 from fedward_protocol.files import write_file
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.plan import Plan
 from fedward_protocol.text import listed
@@ -76,7 +76,7 @@ def longer_plan(folder: Folder, job: JobFile) -> Plan | None:
     return plan if is_longer and plan.model_copy(update={"rounds": rounds}) == before else None
 
 
-def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> None:
+def continue_run(folder: Folder, job: JobFile, view: View) -> None:
     """Prepare the run in a locked folder to resume, if the job differs from it only by more rounds.
 
     Each step can be repeated and the plan is written last, so the same command completes an interrupted call.
@@ -115,9 +115,9 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
         write_record(folder.out / CONFIGURATION, job.configuration)
     write_file(folder.plan, longer.canonical())
 
-    say(f"continuing after round {len(read_closed(folder.out))}; the results so far are in {archive}")
+    view.say(f"continuing after round {len(read_closed(folder.out))}; the results so far are in {archive}")
     if warning := _stored_schedule_warning(folder, longer, before.rounds.count):
-        say(f"warning: {warning}")
+        view.warn(warning)
 
 
 def resume_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], say: Callable[[str], None]) -> None:
@@ -149,15 +149,16 @@ def _mark_of_change(folder: Folder, site: str) -> Path:
     return digests_folder(folder) / f"{site}.changed"
 
 
-def _stored_schedule_warning(folder: Folder, plan: Plan, rounds_before: int) -> Advice | None:
+def _stored_schedule_warning(folder: Folder, plan: Plan, rounds_before: int) -> Finding | None:
     """Return a warning if a program resumes from checkpoints that it wrote when the job had `rounds_before` rounds."""
     states = [folder.program(site) for site in plan.sites]
     if not any(has_checkpoints(state) and not (state / SCHEDULE_FOLLOWS_JOB).exists() for state in states):
         return None
-    return Advice(
-        f"the run was continued from the program's own checkpoints, and a learning-rate scheduler in them can keep "
-        f"the schedule of {rounds_before} rounds, so that the added rounds fail or learn nothing",
-        "compute the learning rate from task.rounds, or start a new run",
+    return Finding(
+        code=CONTINUED,
+        message="the run was continued from the program's own checkpoints, and a learning-rate scheduler in them can "
+        f"keep the schedule of {rounds_before} rounds, so that the added rounds fail or learn nothing",
+        remedy="compute the learning rate from task.rounds, or start a new run",
     )
 
 
@@ -219,14 +220,15 @@ def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
             )
             yield Problem(reason=CONTINUED, detail=detail, round=done)
         if warning := _stored_schedule_warning(folder, plan, result.rounds_planned):
-            yield Problem.of(CONTINUED, warning, round=done)
+            yield Problem.of(warning, round=done)
         if any(score.split != "validation" for score in scores_of(result)):
-            advice = Advice(
-                f"the test patients were scored before, after round {done}; if those scores led to more rounds, "
-                "the new ones are optimistic",
-                "report both",
+            scored = Finding(
+                code=CONTINUED,
+                message=f"the test patients were scored before, after round {done}; if those scores led to more "
+                "rounds, the new ones are optimistic",
+                remedy="report both",
             )
-            yield Problem.of(CONTINUED, advice, round=done)
+            yield Problem.of(scored, round=done)
 
 
 def remove(path: Path) -> None:

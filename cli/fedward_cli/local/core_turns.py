@@ -20,7 +20,6 @@ from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_imaging.cpu import allowed_cores
 from fedward_imaging.memory import available_memory
-from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
 
 _MAX_SLOWDOWN = 1.05
@@ -68,10 +67,10 @@ def share_machine(plan: Plan, found: SiteData | None, *, has_firm_deadline: bool
         at_once = sites_at_once(nsites, allowed_cores(), need, free)
     shortage = None
     if need.total(at_once) > free:
-        shortage = Advice(
+        shortage = (
             f"the run will probably run out of memory: its {nsites} site{'s' * (nsites > 1)} will need about "
-            f"{need.total(at_once) / 2**30:.1f} GiB, and {free / 2**30:.1f} GiB are free",
-            "close other programs, run fewer sites, or lower training.batchSize",
+            f"{need.total(at_once) / 2**30:.1f} GiB, and {free / 2**30:.1f} GiB are free; "
+            "close other programs, run fewer sites, or lower training.batchSize"
         )
     return Sharing(at_once if at_once < nsites else None, shortage)
 

@@ -2,28 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Set
+from collections.abc import Set
 from pathlib import Path
 
-from fedward_cli.jobs.findings import SiteData, in_full
+from fedward_cli.jobs.findings import SiteData, by_cause, with_details
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.privacy.account import allowance_of
 from fedward_cli.records import WARNINGS, Warnings, parse, write_record
 from fedward_cli.records.preparation import severity_of
+from fedward_cli.terminal.view import View
 from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 
 
 def review_findings(
-    out: Path, job: JobFile, plan: Plan, found: SiteData, say: Callable[[str], None], only: Set[str] | None = None
+    out: Path, job: JobFile, plan: Plan, found: SiteData, view: View, only: Set[str] | None = None
 ) -> None:
     """Show the warnings that the plan leaves unsolved, and store them in `out` with the notes and the classes.
 
     If `only` names sites, what is stored about the others stays: repairing their data does not repair a trained model.
     """
     findings = found.unsolved(plan.data.modalities)
-    for line in in_full([each for each in findings if severity_of(each.finding) == "warning"]):
-        say(line)
+    for cause in by_cause(each for each in findings if severity_of(each.finding) == "warning"):
+        view.warn_about_data(cause.finding, with_details(cause))
     classes = {site: each.targets for site, each in found.statistics.items() if each.targets}
     warnings = tuple(each.finding for each in findings)
     record = Warnings(warnings=warnings, classes=classes if _may_count(job, plan) else {})

@@ -8,14 +8,13 @@ from collections.abc import Collection
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem, Result
-from fedward_cli.records.findings import TEST_MISSING
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
 
 
 def lacks_tests(result: Result) -> bool:
     """Return whether a local run has completed without the test of some site."""
-    return not result.fetched and any(TEST_MISSING in problem.detail for problem in result.problems)
+    return result.lacks_test and not result.fetched
 
 
 def unused_sites(result: Result, plan: Plan) -> set[str]:

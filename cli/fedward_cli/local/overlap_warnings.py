@@ -23,7 +23,6 @@ from fedward_cli.local.overlap import (
 )
 from fedward_cli.records import WARNINGS, Problem, Result, Warnings, parse, write_record
 from fedward_cli.report.wording import plural
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
@@ -97,7 +96,7 @@ def scored_after_training(
         remedy = "evaluate it on other patients"
         if plan.rounds.count:
             remedy += ", or train without model.initial"
-        yield Problem.of(SCORED_AFTER_TRAINING, Advice(statement, remedy))
+        yield Problem.of(Finding(code=SCORED_AFTER_TRAINING, message=statement, remedy=remedy))
 
 
 def record_near_copies(

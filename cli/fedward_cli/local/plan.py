@@ -35,6 +35,7 @@ from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.masking import Unmasked
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.withheld_scores import Outlook
+from fedward_protocol.findings import Finding
 from fedward_protocol.parsing.yaml_text import dump_all
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.plan.applicability import fields_ignored_by_bundles
@@ -177,7 +178,7 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield f"note: the model was not checked: {missing}"
 
 
-def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Iterator[str]:
+def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Iterator[Finding]:
     """Yield a warning if differential privacy would keep the model from learning much.
 
     `found` holds the sites' statistics. If it is None, they are computed when they are needed.
@@ -200,7 +201,7 @@ def _added_filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
     for site, policy in job.policies.items():
         applied = [each.name for each in (*plan.privacy.filters, *policy.spec.privacy.required_filters)]
         if site in plan.training_sites and (warning := added_filter_warning(plan, applied)):
-            sites.setdefault(warning, []).append(site)
+            sites.setdefault(str(warning), []).append(site)
     yield from (f"{listed(names)}: {warning}" for warning, names in sites.items())
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -51,6 +50,7 @@ from fedward_cli.records import (
 from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_protocol import logs
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import invalid_variables
 
@@ -107,7 +107,7 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
         with output_folder(folder.out), ExitStack() as after, locked(folder):
             clear_false_start(folder, job)
             changed = changed_sites(folder, job.data_folders())
-            continue_run(folder, job, view.say)
+            continue_run(folder, job, view)
             before = _completed_before(folder)
             has_work = before is None or lacks_tests(before)
             attempt = begin(folder, job, again=has_work)
@@ -117,17 +117,16 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
             else:
                 check_up_to_date(before, folder, job.data_folders())
             is_reviewed = not has_work and (folder.out / WARNINGS).exists()
-            cautions: list[str] = []
+            cautions: list[Finding] = []
             if attempt.plan.model.is_built_in and not is_reviewed:
                 found = found or survey_sites(job, view.say)
                 cautions = _review_data(folder, job, attempt.plan, found, view, before)
             elif not attempt.plan.model.is_built_in:
-                _review_declarations(folder, job, view.say, is_complete=before is not None)
+                _review_declarations(folder, job, view, is_complete=before is not None)
                 if found is None and has_work and attempt.plan.rounds.count:
                     found = SiteData(near_copies=near_copies_of_program(job))
             leave_out_seen_cases(folder, job, attempt.plan, found.near_copies if found else [], view.say_about_data)
-            for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
-                view.say(f"warning: {warning}")
+            _review_settings(job, attempt.plan, view)
             announce_duration(job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
             run = LocalRun(folder, job, attempt, view, stop, cautions, found)
@@ -138,16 +137,18 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
 
 def _review_data(
     folder: Folder, job: JobFile, plan: Plan, found: SiteData, view: View, before: Result | None
-) -> list[str]:
+) -> list[Finding]:
     """Show warnings about the sites' data and the job's privacy settings before a local run trains.
 
     The warnings about the data, and the data's label values, are stored in the run's folder. Return only the warnings
     which say that the model may not learn much, as under noise or privacy filters. `before` is the result of a run
     that has completed, whose record of the data that it has used stays.
     """
-    review_findings(folder.out, job, plan, found, view.say_about_data, unused_sites(before, plan) if before else None)
+    review_findings(folder.out, job, plan, found, view, unused_sites(before, plan) if before else None)
     cautions = list(learning_warnings(job, plan, found))
-    for warning in (*cautions, *gaps_in_guarantee(job, plan, found)):
+    for caution in cautions:
+        view.warn(caution)
+    for warning in gaps_in_guarantee(job, plan, found):
         view.say(f"warning: {warning}")
     for warning in subgroup_warnings(job, plan):
         view.say_about_data(f"warning: {warning}")
@@ -157,14 +158,21 @@ def _review_data(
     return cautions
 
 
-def _review_declarations(folder: Folder, job: JobFile, say: Callable[[str], None], *, is_complete: bool) -> None:
+def _review_settings(job: JobFile, plan: Plan, view: View) -> None:
+    for caution in job.cautions(plan):
+        view.warn(caution)
+    if shortage := gpu_shortage(plan):
+        view.say(f"warning: {shortage}")
+
+
+def _review_declarations(folder: Folder, job: JobFile, view: View, *, is_complete: bool) -> None:
     """Show warnings about the sites' opt-outs and label values, and store them in the run's folder.
 
     They are not stored if the run's training has already completed.
     """
     findings = [*opt_out_findings(job), *raw_label_findings(job)]
     for finding in findings:
-        say(f"warning: {with_details(finding)}")
+        view.warn(finding.finding, with_details(finding))
     if not is_complete and (findings or (folder.out / WARNINGS).exists()):
         write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.finding for each in findings)))
 

@@ -55,9 +55,9 @@ from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
-from fedward_operator import reasons
 from fedward_operator.hub.planning import has_firm_deadline
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.findings import Finding
 from fedward_protocol.healthy_sites import describe_lost_quorum, has_quorum
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.overall import direction_warning
@@ -90,7 +90,7 @@ class LocalRun:
     attempt: Attempt
     view: View
     stop: threading.Event
-    cautions: list[str]
+    cautions: list[Finding]
     """The warnings that noise or privacy filters may keep the model from learning much."""
     site_data: SiteData | None
     started_at: datetime = field(default_factory=lambda: datetime.now(UTC))
@@ -151,7 +151,7 @@ class LocalRun:
         async with AsyncExitStack() as afterwards:
             sources = await asyncio.to_thread(changed_sources, self.job.data_folders().values(), self.folder.out)
             for problem in sources:
-                self.view.say(f"warning: {problem.detail}. {problem.remedy}")
+                self.view.warn(problem.finding, f"{problem.detail}. {problem.remedy}")
             if before:
                 self.view.say(f"{self.attempt.plan.job.name} is already complete")
                 result = await self._make_up_tests(before, afterwards) if lacks_tests(before) else before
@@ -201,7 +201,7 @@ class LocalRun:
         if self.job.inherited and not plan.only_tests:
             say(f"settings taken from model.initial: {', '.join(self.job.inherited)}")
         if warning := direction_warning(plan.evaluation, plan.data.regions):
-            say(f"warning: {warning}")
+            self.view.warn(warning)
 
     async def _add_extras(self, *, report: bool) -> None:
         plan, say = self.attempt.plan, self.view.say
@@ -258,7 +258,7 @@ class LocalRun:
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(self._first_model_problems())
         cautions = (*self.cautions, *self.job.cautions(plan, has_run=True))
-        problems += tuple(Problem.of(reasons.SETTINGS_DOUBTFUL, each) for each in cautions)
+        problems += tuple(map(Problem.of, cautions))
         problems += tuple(known)
         problems += tuple(consequences(self.folder, plan))
         self.earlier_overlap = await asyncio.to_thread(overlap_with_ancestors, self.folder, plan)
@@ -302,15 +302,15 @@ class LocalRun:
         model = FirstModel.read(self.folder.initial, self.folder.tensor_roles)
         required = {site: policy.spec.privacy.required_filters for site, policy in self.job.policies.items()}
         if warning := noise_warning(self.attempt.plan, model, required):
-            yield Problem.of("FrozenTensorsChanged", warning)
+            yield Problem.of(warning)
         if model.left_out:
             yield Problem(reason="InitialTensorsLeftOut", detail=describe_left_out(model.left_out))
 
     def _warn_of_unexchanged_tensors(self) -> None:
         """Warn before the training, which may be long. The run's findings repeat this from the final model."""
         if self.folder.initial.exists():
-            for _, warning in UnexchangedTensors.read(Layout.read(self.folder.initial)).warnings():
-                self.view.say(f"warning: {warning}")
+            for warning in UnexchangedTensors.read(Layout.read(self.folder.initial)).warnings():
+                self.view.warn(warning)
 
     async def _watch_disk(self) -> None:
         """Report a full disk: the round stalls, and the processes may not even be able to log that."""
@@ -401,7 +401,7 @@ class LocalRun:
                 return
             if initialise in ended:
                 for problem in self._first_model_problems():
-                    self.view.say(f"warning: {problem.detail}")
+                    self.view.warn(problem.finding, problem.detail)
                 self._warn_of_unexchanged_tensors()
             if not self._has_quorum(tasks) and self.testing is None:
                 # The aggregator may notice the same, and its reason is then the better one.

@@ -6,12 +6,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from fedward_cli.observation.observe import History
-from fedward_cli.records import SPLITS, SiteResult, Split
-from fedward_cli.records.findings import TEST_EMPTY, TEST_MISSING
+from fedward_cli.records import SPLITS, Problem, SiteResult, Split
 from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure, mixes_definitions, selective_sites
 from fedward_cli.records.site_evaluation import SiteEvaluation
-from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.clinical import LESION_DEFINITION, OF_LESIONS, clinical_measure
@@ -63,7 +62,14 @@ def evaluations_of(
     return found
 
 
-def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = (), unfitted: Collection[str] = ()) -> Iterator[str]:
+def not_evaluated(statement: str, remedy: str = "") -> Problem:
+    """Return a warning that a run lacks some scores."""
+    return Problem.of(Finding(code=Code.NOT_EVALUATED, message=statement, remedy=remedy))
+
+
+def gaps(
+    plan: Plan, found: Evaluations, regions: Sequence[str] = (), unfitted: Collection[str] = ()
+) -> Iterator[Problem]:
     """Yield a sentence for each reason why a completed job's scores leave out sites.
 
     `regions` are the structures that a built-in segmentation predicts. `unfitted` are the sites that the model lacks;
@@ -77,18 +83,21 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = (), unfitted: 
             cause = "where minCases leaves no validation split, or no validation scores were released"
         if not plan.data.validation_fraction:
             cause = "where the dataset declares no validation cases, or the gateway withheld their scores"
-        yield f"the means leave out {_listed(unscored)}, {cause}"
+        yield not_evaluated(f"the means leave out {_listed(unscored)}, {cause}")
     tested = found["test"] | found["external"]
     if silent := [site for site in untested_sites(plan, found) if site not in unfitted]:
         yield missing_test(plan, silent)
     if empty := [name for name, site in tested.items() if _is_empty(site)]:
-        yield f"the test leaves out {_listed(empty)}: {_causes_of_empty_test(plan)}"
+        gap = not_evaluated(f"the test leaves out {_listed(empty)}: {_causes_of_empty_test(plan)}")
+        yield gap.model_copy(update={"test": "empty"})
     unpaired = [name for name, site in found["test"].items() if not site.summaries.gains]
     if plan.evaluation.train_alone and unpaired:
-        yield f"the comparison with training alone leaves out {_listed(unpaired)}: no paired scores were released"
+        yield not_evaluated(
+            f"the comparison with training alone leaves out {_listed(unpaired)}: no paired scores were released"
+        )
     paired = {name: site.summaries.gains for name, site in found["test"].items() if site.summaries.gains}
     if lacking := _lacking(paired, regions, "paired scores"):
-        yield f"some comparisons with training alone leave out {lacking}"
+        yield not_evaluated(f"some comparisons with training alone leave out {lacking}")
     for split, sites in found.items():
         yield from _incomplete_means(split, sites, regions)
         yield from _hidden_by_noise(split, sites) if plan.evaluation.noise else _unpooled(split, sites)
@@ -99,33 +108,38 @@ def untested_sites(plan: Plan, found: Evaluations) -> list[str]:
     return [site for site in plan.test_sites if site not in found["test"] | found["external"]]
 
 
-def missing_test(plan: Plan, sites: Sequence[str]) -> Advice:
+def missing_test(plan: Plan, sites: Sequence[str], site: str | None = None) -> Problem:
     """Return the warning that these sites have not tested the final model, and how to make that up."""
-    return Advice(
-        f"the test leaves out {_listed(sites)}: {TEST_MISSING}",
+    gap = not_evaluated(
+        f"the test leaves out {_listed(sites)}: no result arrived before the job ended",
         "repeat the command to run that test; on a cluster, apply a copy of the job under a new name, with "
         f"rounds.count: 0 and model.initial.job: {plan.job.name}",
     )
+    return gap.model_copy(update={"test": "missing", "site": site})
 
 
-def _incomplete_means(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[str]:
+def _incomplete_means(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[Problem]:
     yield from _without_overall_figure(split, sites, regions)
     if lacking := _lacking(_averaged(sites, regions), regions, "finite value"):
-        yield f"some means ({_SPLIT_NAMES[split]}) leave out {lacking}"
+        yield not_evaluated(f"some means ({_SPLIT_NAMES[split]}) leave out {lacking}")
 
 
-def _without_overall_figure(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[str]:
+def _without_overall_figure(
+    split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]
+) -> Iterator[Problem]:
     """Yield the reasons why scores are given only for single sites."""
     names = sorted({name for site in sites.values() for name in site.scored})
     if withheld := [name for name in names if selective_sites(name, sites, regions)]:
         silent = sorted({site for name in withheld for site in selective_sites(name, sites, regions)})
         yield (
-            f"there is no overall {_listed(withheld)} ({_SPLIT_NAMES[split]}): whether {_listed(silent)} released "
-            "a score may depend on the model's results, so the mean of the other sites could be biased"
+            not_evaluated(
+                f"there is no overall {_listed(withheld)} ({_SPLIT_NAMES[split]}): whether {_listed(silent)} released "
+                "a score may depend on the model's results, so the mean of the other sites could be biased"
+            )
         )
     if any(mixes_definitions(name, sites) for name in names):
         others = [name for name, site in sites.items() if _has_other_definition(site)]
-        yield Advice(
+        yield not_evaluated(
             f"the lesion-wise scores ({_SPLIT_NAMES[split]}) have no overall figure, because those of "
             f"{_listed(others)} use another definition of a lesion",
             "let all sites run the same version of Fedward, and evaluate the model again",
@@ -137,19 +151,19 @@ def _has_other_definition(site: SiteEvaluation) -> bool:
     return has_lesions and site.summaries.lesion_definition != LESION_DEFINITION
 
 
-def gaps_of_samples(plan: Plan, history: History) -> Iterator[str]:
+def gaps_of_samples(plan: Plan, history: History) -> Iterator[Problem]:
     """Yield a sentence if a completed job lacks all scores of its samples, or all those of its final model."""
     metric = plan.evaluation.metric
     if not any(metric in record.metrics for record in history.records):
-        yield Advice(
+        yield not_evaluated(
             f"no site reported {metric} for its validation sample, so validation did not select the model",
             "set evaluation.sampleFraction to 1",
         )
     if metric not in history.status.metrics:
-        yield f"no site reported the final model's {metric} on all its validation patients"
+        yield not_evaluated(f"no site reported the final model's {metric} on all its validation patients")
 
 
-def validated_only_healthy(plan: Plan, history: History) -> Iterator[str]:
+def validated_only_healthy(plan: Plan, history: History) -> Iterator[Problem]:
     """Yield a sentence if all of a segmentation's validation scores came from sites without any finding."""
     metric = plan.evaluation.metric
     scored = [record for record in history.records if metric in record.metrics and record.metrics[metric].count]
@@ -158,32 +172,34 @@ def validated_only_healthy(plan: Plan, history: History) -> Iterator[str]:
         if not is_healthy(summaries.presence):
             return
     if scored:
-        yield Advice(
+        yield not_evaluated(
             "only healthy patients had a validation score, so validation did not select the model",
             "check that a training site has findings, and raise data.validationFraction so that it validates on them",
         )
 
 
-def departures(history: History) -> Iterator[str]:
+def departures(history: History) -> Iterator[Problem]:
     """Yield sentences that name the sites which withhold scores because their validation or test cases have changed."""
     cause = "because a patient has left or a case has changed, and the difference would reveal that patient's score"
     if sites := [site.name for site in history.status.sites if WITHHELD in site.metrics]:
-        yield Advice(
+        yield not_evaluated(
             f"the validation scores of {_listed(sites)} end early, {cause}; the model was chosen among the later "
             "rounds by the other sites, or else without validation and without a tuned threshold",
             "evaluation.noise avoids this",
         )
     if only_samples := sorted((history.withheld & history.validation_of_best().keys()) - set(sites)):
         yield (
-            f"a case went missing at {_listed(only_samples)}, so the scores of the validation sample end early; "
-            "the model was chosen among the later rounds by the other sites, or else without validation"
+            not_evaluated(
+                f"a case went missing at {_listed(only_samples)}, so the scores of the validation sample end early; "
+                "the model was chosen among the later rounds by the other sites, or else without validation"
+            )
         )
     if sites := sorted({site for (site, _), test in history.tests.items() if WITHHELD in test.metrics}):
-        yield f"the repeated test of {_listed(sites)} stays at the site, {cause}"
+        yield not_evaluated(f"the repeated test of {_listed(sites)} stays at the site, {cause}")
 
 
 def _causes_of_empty_test(plan: Plan) -> str:
-    causes = TEST_EMPTY
+    causes = "there is no test patient, or fewer than minCases"
     if plan.evaluation.noise:
         causes += ", or the patientBudget is spent"
     if not plan.model.is_built_in:
@@ -197,14 +213,14 @@ def _is_empty(site: SiteEvaluation) -> bool:
     return not (site.metrics or site.summaries.rounded or site.summaries.histograms or site.summaries.noisy)
 
 
-def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
+def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[Problem]:
     summary = noisy.pooled(site.summaries.noisy for site in sites.values())
     hidden = [name for name, sums in summary.means.items() if noisy.mean_score(sums) is None]
     hidden += [f"the AUC of {name}" for name, sums in summary.classes.items() if noisy.auc_score(sums) is None]
     if hidden:
         remedy = "hold out more patients, validate less often (evaluation.every), or raise evaluation.noise.epsilon"
         statement = f"the noise hides {_listed(hidden)} ({_SPLIT_NAMES[split]}), because there are too few patients"
-        yield Advice(statement, remedy)
+        yield not_evaluated(statement, remedy)
 
 
 def _averaged(sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> dict[str, set[str]]:
@@ -237,15 +253,19 @@ def _lacking(metrics: Mapping[str, Collection[str]], regions: Sequence[str], wha
     return f"{_listed(list(missing))}, which released no {what} of {'' if are_alike else 'some of '}{_listed(names)}"
 
 
-def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
+def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[Problem]:
     classes = {name for site in sites.values() for name in site.summaries.histograms}
     subject = f"pooled AUC, sensitivity and specificity ({_SPLIT_NAMES[split]}) leave out"
     if len(classes) > 1:
         subject += " classes of"
     if withheld := [name for name, site in sites.items() if Histogram() in site.summaries.histograms.values()]:
-        yield f"{subject} {_listed(withheld)}: the positive or the negative patients are fewer than minCases"
+        yield not_evaluated(
+            f"{subject} {_listed(withheld)}: the positive or the negative patients are fewer than minCases"
+        )
     if others := [name for name, site in sites.items() if site.metrics and classes - set(site.summaries.histograms)]:
-        yield f"{subject} {_listed(others)}: the policy withholds them, or the program has other classes or no scores"
+        yield not_evaluated(
+            f"{subject} {_listed(others)}: the policy withholds them, or the program has other classes or no scores"
+        )
 
 
 def _listed(names: Sequence[str]) -> str:

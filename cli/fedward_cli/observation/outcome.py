@@ -26,6 +26,7 @@ from fedward_cli.observation.evaluations import (
     gaps,
     gaps_of_samples,
     missing_test,
+    not_evaluated,
     untested_sites,
     validated_only_healthy,
 )
@@ -50,10 +51,9 @@ from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.scores import with_clinical_scores_last
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
-from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
@@ -69,8 +69,7 @@ from fedward_protocol.tied_tensors import count_parameters
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
-WRONG_DIRECTION = "WrongDirection"
-_UNSCORED = Advice(
+_UNSCORED = not_evaluated(
     "no held-out patient was scored, so the model's performance is unknown",
     "evaluate it on the patients of another site, or train again with data.testFraction (--test-fraction)",
 )
@@ -132,28 +131,30 @@ def result_of(
     )
     advice = commands_for(task).if_untrained(plan) if task else ""
     advice = "; otherwise ".join(filter(None, [unchanged.likely_cause(plan), advice]))
-    unmeasured = [Problem.of(Code.NOT_EVALUATED, text) for text in departures(history)]
+    unmeasured = list(departures(history))
     is_reported = plan.evaluation.metric in status.metrics
     is_expected = plan.evaluation.metric and plan.data.validation_fraction and not plan.only_tests
     if ending.state == "Completed" and plan.compares_on_samples:
-        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in gaps_of_samples(plan, history)]
+        unmeasured += gaps_of_samples(plan, history)
     elif ending.state == "Completed" and is_expected and not (is_reported or noisy):
         detail = (
             f"no site reported {plan.evaluation.metric} (evaluation.metric), so validation did not select the model"
         )
+        remedy = ""
         if plan.model.script:
-            detail = Advice(f"{detail}. It may have been NaN at every site", unchanged.NAN_REMEDY)
-        unmeasured.append(Problem.of(Reason.BAD_METRICS, detail))
+            detail += ". It may have been NaN at every site"
+            remedy = unchanged.NAN_REMEDY
+        unmeasured.append(Problem.of(Finding(code=Reason.BAD_METRICS, message=detail, remedy=remedy)))
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
-        unmeasured.append(Problem.of(Code.NOT_EVALUATED, _UNSCORED))
+        unmeasured.append(_UNSCORED)
     if ending.state == "Completed" and evaluations:
-        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in validated_only_healthy(plan, history)]
+        unmeasured += validated_only_healthy(plan, history)
         unfitted = status.best_sites.missing
-        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in gaps(plan, evaluations, regions, unfitted)]
+        unmeasured += gaps(plan, evaluations, regions, unfitted)
         untested = [site for site in untested_sites(plan, evaluations) if site in unfitted]
-        unmeasured += [Problem.of(Code.NOT_EVALUATED, missing_test(plan, [site]), site=site) for site in untested]
-        unmeasured += [Problem.of(Code.NOT_EVALUATED, text) for text in missing_subgroups(plan, subgroups)]
-    forecasts = set(unscored_warning(plan))  # by now it is known whether there is a score
+        unmeasured += [missing_test(plan, [site], site) for site in untested]
+        unmeasured += map(not_evaluated, missing_subgroups(plan, subgroups))
+    forecasts = set(map(str, unscored_warning(plan)))  # by now it is known whether there is a score
     return Result(
         state=ending.state,
         name=plan.job.name,
@@ -248,7 +249,7 @@ def _unusual_updates(status: pb.JobStatus) -> list[Problem]:
 
 def _wrong_direction(plan: Plan) -> list[Problem]:
     warning = direction_warning(plan.evaluation, plan.data.regions)
-    return [Problem.of(WRONG_DIRECTION, warning)] if warning else []
+    return [Problem.of(warning)] if warning else []
 
 
 def _patient_privacy(plan: Plan) -> str:

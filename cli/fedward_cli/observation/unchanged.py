@@ -7,7 +7,7 @@ from pathlib import Path
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
-from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
@@ -17,7 +17,6 @@ REASON = "ModelUnchanged"
 _LEFT_BEHIND = "ModuleLeftBehind"
 _SHARED = "FilesShared"
 _REPEATED = "WeightsRepeated"
-_TRAINER_SETTINGS = "TrainerSettings"
 _SHOWN_ROUNDS = 5
 NAN_REMEDY = (
     "an AUC is NaN at each site that lacks a class, so submit fedward.classification(), which pools all sites' cases; "
@@ -50,7 +49,7 @@ def of_delivery(
         if advice:
             remedy = f"{advice}; otherwise {remedy}"
         detail = f"no round improved {metric}, so the final model still has its initial weights"
-        yield Problem.of(REASON, Advice(detail, remedy))
+        yield Problem.of(Finding(code=REASON, message=detail, remedy=remedy))
 
 
 def likely_cause(plan: Plan) -> str:
@@ -81,9 +80,11 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
             yield _problem(rounds, exchange.UNCHANGED_REMEDY, site)
         if rounds := Submissions(state).repeated_rounds():
             statement = f"the program submitted the same weights as in an earlier round in {_name_rounds(rounds)}"
-            yield Problem.of(_REPEATED, Advice(statement, REPEATED_REMEDY), site=site, round=rounds[0])
-        for advice in read_notes(state):
-            yield Problem.of(_TRAINER_SETTINGS, advice, site=site)
+            yield Problem.of(
+                Finding(code=_REPEATED, message=statement, remedy=REPEATED_REMEDY), site=site, round=rounds[0]
+            )
+        for note in read_notes(state):
+            yield Problem.of(note, site=site)
         yield from _of_working_folder(state, site)
 
 
@@ -96,7 +97,7 @@ def _of_metrics(folder: Folder, files: Iterable[Path]) -> Iterator[Problem]:
     names.discard(folder.read_plan().evaluation.metric)  # the hub reports that one, also on a cluster
     if names:
         statement = f"the program's {listed(sorted(names))} was NaN or infinite at every site, and is left out"
-        yield Problem.of(Reason.BAD_METRICS, Advice(statement, NAN_REMEDY))
+        yield Problem.of(Finding(code=Reason.BAD_METRICS, message=statement, remedy=NAN_REMEDY))
 
 
 def _of_working_folder(state: Path, site: str) -> Iterator[Problem]:
@@ -105,19 +106,20 @@ def _of_working_folder(state: Path, site: str) -> Iterator[Problem]:
     if (state / LEFT_BEHIND).exists():
         modules = listed((state / LEFT_BEHIND).read_text().split())
         statement = f"the program imported {modules}, which a hospital would not receive"
-        yield Problem.of(_LEFT_BEHIND, Advice(statement, "add --root . or --include"), site=site)
+        yield Problem.of(Finding(code=_LEFT_BEHIND, message=statement, remedy="add --root . or --include"), site=site)
     if (state / SHARED).exists():
         names = listed((state / SHARED).read_text().splitlines())
-        advice = Advice(
-            f"the program ran in your working directory and changed {names} there, which all local sites share",
-            "add --root . to give each site a copy of the project",
+        shared = Finding(
+            code=_SHARED,
+            message=f"the program ran in your working directory and changed {names} there, which all local sites share",
+            remedy="add --root . to give each site a copy of the project",
         )
-        yield Problem.of(_SHARED, advice, site=site)
+        yield Problem.of(shared, site=site)
 
 
 def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:
     detail = f"no weight changed in {_name_rounds(rounds)}"
-    problem = Problem.of(REASON, Advice(detail, remedy), site=site, round=rounds[0])
+    problem = Problem.of(Finding(code=REASON, message=detail, remedy=remedy), site=site, round=rounds[0])
     return problem.model_copy(update={"count": len(rounds)})
 
 

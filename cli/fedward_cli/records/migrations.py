@@ -8,7 +8,7 @@ from pathlib import Path
 from fedward_cli.records.class_orders import with_own_class_orders
 from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY, confusions
 from fedward_cli.records.derived import with_derived
-from fedward_cli.records.result import Network, PrivacyLoss, Result, SiteResult
+from fedward_cli.records.result import Network, PrivacyLoss, Problem, Result, SiteResult
 from fedward_cli.records.rounds import read_closed, read_rounds
 from fedward_cli.records.scores import UNBOUNDED, Score
 from fedward_cli.records.unmixed_scores import UnmixedScores
@@ -20,6 +20,11 @@ _WHOLE = 1e-3
 _NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
 _NOISE_SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
 """Matches ε and δ in the text `Network.patient_privacy`."""
+_TESTS = {
+    "no result arrived before the job ended": "missing",
+    "there is no test patient, or fewer than minCases": "empty",
+}
+"""Releases before 0.13 stored `Problem.test` only in these words."""
 
 
 def migrated_result(result: Result, out: Path) -> Result:
@@ -27,6 +32,7 @@ def migrated_result(result: Result, out: Path) -> Result:
     if result.scores and not result.has_derived_scores:
         result = result.model_copy(update={"scores": _corrected_scores(result), "has_derived_scores": True})
     result = with_own_class_orders(_with_unmixed_scores(result), out)
+    result = result.model_copy(update={"problems": tuple(map(_with_test, result.problems))})
     sites = tuple(_with_losses(site, result.network or Network()) for site in result.sites)
     return _with_model_sites(result.model_copy(update={"sites": sites}), out)
 
@@ -40,6 +46,13 @@ def _with_unmixed_scores(result: Result) -> Result:
         "heterogeneity": (*result.heterogeneity, *unmixed.renamed(result.heterogeneity)),
     }
     return result.model_copy(update=added)
+
+
+def _with_test(problem: Problem) -> Problem:
+    for words, test in _TESTS.items():
+        if words in problem.detail:
+            return problem.model_copy(update={"test": test})
+    return problem
 
 
 def _with_losses(site: SiteResult, network: Network) -> SiteResult:

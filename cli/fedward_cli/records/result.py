@@ -11,7 +11,6 @@ from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.records.files import Amount, AttemptNumber, Count, Duration, Moment, Number, Value
 from fedward_cli.records.metrics import Metrics
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, SubgroupScore
-from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import show_choice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.datasets.traits import Trait
@@ -38,22 +37,19 @@ class Problem(Record):
     remedy: str = ""
     statement: str = ""
     """The detail without its remedy. If this is empty, the detail is shown whole."""
+    test: Literal["missing", "empty"] | None = Field(None, exclude_if=lambda value: not value)
+    """Whether it says that a site's test has not arrived, or has no score."""
 
     @classmethod
-    def of(cls, reason: str, text: str, *, site: str | None = None, round: int | None = None) -> Problem:  # noqa: A002
-        """Return a problem whose detail is `text`.
+    def of(cls, finding: Finding, *, site: str | None = None, round: int | None = None) -> Problem:  # noqa: A002
+        """Return the stored form of a finding."""
+        statement, remedy = finding.message, finding.remedy
+        return cls(reason=finding.code, detail=finding.text, site=site, round=round, statement=statement, remedy=remedy)
 
-        If `text` is an `Advice`, a string made of a statement and a remedy, these two are also stored separately.
-        """
-        advice = Advice.of(text)
-        return cls(
-            reason=reason,
-            detail=str(text),
-            site=site,
-            round=round,
-            statement=advice.statement,
-            remedy=advice.remedy,
-        )
+    @property
+    def finding(self) -> Finding:
+        sites = (self.site,) if self.site else ()
+        return Finding(code=self.reason, sites=sites, message=self.statement or self.detail, remedy=self.remedy)
 
 
 class LabelVerdict(Problem):
@@ -420,6 +416,11 @@ class Result(Record):
     def decision_rule(self) -> Classification | None:
         """A built-in classifier's targets, with their classes and decision thresholds; None for any other model."""
         return self.task_record.decision_rule if self.task_record else None
+
+    @property
+    def lacks_test(self) -> bool:
+        """Whether the job has ended before the test of some site arrived."""
+        return any(problem.test == "missing" for problem in self.problems)
 
     @property
     def only_tests(self) -> bool:

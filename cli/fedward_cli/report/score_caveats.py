@@ -9,7 +9,6 @@ from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import UNBOUNDED
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
-from fedward_protocol.advice import Advice
 from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import NO_FAULT, ONLY_A_SAMPLE, WARNINGS
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
@@ -64,9 +63,8 @@ def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
             message=f"Scores of {labels} are missing here, so the sites' means may cover different labels.",
             remedy=remedy,
         )
-    for text in filter(None, (split.unscored for split in board)):
-        advice = Advice.of(text)
-        yield _note("LabelsUnscored", f"There is {advice.statement}.", wording.sentence(advice.remedy))
+    for statement, remedy in filter(None, (split.unscored for split in board)):
+        yield _note("LabelsUnscored", f"There is {statement}.", wording.sentence(remedy))
 
 
 def _note(code: str, message: str, remedy: str = "") -> Finding:

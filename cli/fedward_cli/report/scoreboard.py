@@ -15,7 +15,6 @@ from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE,
 from fedward_cli.report import presence, wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import MIXED, figure, title, unmixed
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
@@ -351,18 +350,18 @@ class SplitScores:
         return negative, positive
 
     @property
-    def unscored(self) -> str:
-        """A sentence about the regions without a score, if there are any."""
+    def unscored(self) -> tuple[str, str] | None:
+        """A statement about the regions without a score and its remedy, if there are any."""
         scored = self.labels
         missing = [self.label_name(region) for region in self._result.regions if region not in scored]
         if not missing:
-            return ""
+            return None
         if any(score.has_noise for score in self.overall):
             reason = "with noise, only a few labels with enough patients are scored, and only on the test set"
-            return f"no score for {', '.join(missing)}: {reason}" if len(self._result.regions) > 1 else ""
+            return (f"no score for {', '.join(missing)}: {reason}", "") if len(self._result.regions) > 1 else None
         if not scored:
-            return Advice("no score for single labels", "raise evaluation.maxMetrics, unless minCases withholds them")
-        return f"no score for {', '.join(missing)}: found in no {self.term} case, or in fewer than minCases"
+            return ("no score for single labels", "raise evaluation.maxMetrics, unless minCases withholds them")
+        return f"no score for {', '.join(missing)}: found in no {self.term} case, or in fewer than minCases", ""
 
     def labels_lacking(self) -> dict[str, list[str]]:
         """Return the labels that other sites have scored, for each site that has scored only some of them."""

@@ -321,4 +321,4 @@ def _warnings_about_learning(subject: Subject, account: Account) -> Iterator[str
         if warning:
             yield f"If the other sites have as many patients as yours, {warning}."
     if added := added_filter_warning(plan, [each.name for each in account.allowance.filters]):
-        yield f"Let the researcher know that {added.statement}."
+        yield f"Let the researcher know that {added.message}."

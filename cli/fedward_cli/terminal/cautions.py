@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from fedward_cli.records.preparation import sites_of
 from fedward_cli.report.content import Report
 from fedward_cli.report.findings import label_pages
 from fedward_cli.report.findings.labels import contradicted_cases
-from fedward_cli.report.wording import plural
+from fedward_cli.report.wording import plural, sentence
 from fedward_cli.runs import Run
 from fedward_protocol.findings import Code, Finding, Mark
 from fedward_protocol.text import listed
@@ -18,11 +19,11 @@ def is_for_report_only(finding: Finding) -> bool:
     return finding.severity == "note" and finding.code in (Mark.QUIET | Mark.TABULATED).codes
 
 
-def findings(report: Report, printed: Sequence[str] = ()) -> Iterator[str]:
+def findings(report: Report, printed: Sequence[Finding] = ()) -> Iterator[str]:
     """Yield the lines with a run's errors and warnings, and with the notes that matter to a reader of its scores.
 
     Args:
-        printed: The messages that the command has printed so far. One line refers to the warnings among them.
+        printed: The warnings that the command has printed so far. One line refers to them.
     """
     earlier = []
     for finding in report.findings:
@@ -48,16 +49,17 @@ def finding_line(finding: Finding) -> str:
     return f"{finding.severity}: {finding} [{finding.code}]"
 
 
-def is_needless_repeat(finding: Finding, printed: Sequence[str]) -> bool:
-    """Return whether a warning is among the `printed` messages, and casts no doubt on the scores."""
+def is_needless_repeat(finding: Finding, printed: Sequence[Finding]) -> bool:
+    """Return whether a warning was `printed` for all of its sites, and casts no doubt on the scores."""
     if finding.severity != "warning" or finding.code in Mark.UNDERMINES.codes:
         return False
-    statement = finding.message.removesuffix(".").casefold()
-    for message in printed:
-        names_all_sites = all(site in message for site in finding.sites)
-        if message.startswith("warning: ") and names_all_sites and statement in message.casefold():
-            return True
-    return False
+    same = [each for each in printed if _cause(each) == _cause(finding)]
+    return bool(same) and set(finding.sites) <= set(sites_of(same))
+
+
+def _cause(finding: Finding) -> tuple[str, str]:
+    # A report merges the messages of findings with one remedy.
+    return finding.code, sentence(finding.remedy or finding.message)
 
 
 def _pages(finding: Finding, run: Run) -> Iterator[str]:

@@ -19,6 +19,7 @@ from fedward_cli.report.study import is_left_out, training_size
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
 from fedward_cli.terminal.cautions import findings
+from fedward_protocol.findings import Finding
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.scores.presence import FALSE_ALARMS
 from fedward_protocol.text import listed
@@ -63,8 +64,8 @@ def as_lines(parts: Iterable[str | Table]) -> Iterator[str]:
             yield from (f"  {row}" for row in rows)
 
 
-def problems(report: Report, printed: Sequence[str] = ()) -> Iterator[str]:
-    """Yield the lines with a local run's findings, without repeating the messages in `printed`.
+def problems(report: Report, printed: Sequence[Finding] = ()) -> Iterator[str]:
+    """Yield the lines with a local run's findings, without repeating the warnings in `printed`.
 
     A last line says how to resume a stopped run, or where the logs of a failed run are.
     """

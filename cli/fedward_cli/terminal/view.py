@@ -18,6 +18,7 @@ from fedward_cli.errors import printable
 from fedward_cli.observation.progress import PREPARE, Progress, SiteProgress
 from fedward_cli.terminal.curve import ROUNDS_IN_A_ROW, curve_lines
 from fedward_cli.terminal.remaining import RemainingTime, in_words
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.scores.known_metrics import digits_of
 from fedward_protocol.text import listed
@@ -53,13 +54,20 @@ class View:
         """Show a message about the sites' data, which a comparison leaves out for the sites that it has made up."""
         self.say(text)
 
+    def warn(self, finding: Finding, text: str = "") -> None:
+        """Show a warning that the run's summary then need not repeat. A `text` replaces the finding's own."""
+        self.say(f"warning: {text or finding}")
+
+    def warn_about_data(self, finding: Finding, text: str = "") -> None:
+        self.warn(finding, text)
+
     def close(self) -> None: ...
 
 
 class RecordingView(View):
-    """Forwards to another view and keeps its messages, so that the summary need not repeat them."""
+    """Forwards to another view and keeps its warnings, so that the summary need not repeat them."""
 
-    def __init__(self, view: View, printed: list[str] | None = None) -> None:
+    def __init__(self, view: View, printed: list[Finding] | None = None) -> None:
         self._view = view
         self.printed = [] if printed is None else printed
 
@@ -67,8 +75,11 @@ class RecordingView(View):
         self._view.show(progress)
 
     def say(self, text: str) -> None:
-        self.printed.append(text)
         self._view.say(text)
+
+    def warn(self, finding: Finding, text: str = "") -> None:
+        self.printed.append(finding)
+        self._view.warn(finding, text)
 
     def close(self) -> None:
         self._view.close()

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from fedward.job_file import job
-from fedward_protocol.advice import Advice
 from fedward_protocol.files import write_file
+from fedward_protocol.findings import Finding
 
 _FOLDER = "framework-notes"
 
@@ -24,10 +24,11 @@ def note(topic: str, statement: str, remedy: str) -> None:
     if file.exists() and file.read_text() == text:
         return
     write_file(file, text)
-    warnings.warn(Advice(statement, remedy), stacklevel=2)
+    warnings.warn(f"{statement}; {remedy}", stacklevel=2)
 
 
-def read_notes(state: Path) -> Iterator[Advice]:
+def read_notes(state: Path) -> Iterator[Finding]:
     """Yield the warnings in a program's state folder."""
     for file in sorted((state / _FOLDER).glob("*.json")):
-        yield Advice(*json.loads(file.read_text()))
+        statement, remedy = json.loads(file.read_text())
+        yield Finding(code="TrainerSettings", message=statement, remedy=remedy)

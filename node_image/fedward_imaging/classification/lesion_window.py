@@ -24,14 +24,14 @@ from fedward_imaging.datasets.voxels.shades import distinct_values, numbers_of
 from fedward_imaging.hounsfield import sampled_points
 from fedward_imaging.io.grids import coincide
 from fedward_imaging.io.streaming import Slice, StreamedVolume, stream_volume
-from fedward_imaging.training.plausibility import ScanNote, unlike_training
-from fedward_protocol.findings import Code
+from fedward_imaging.training.plausibility import unlike_training
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.reasons import RefusedError
 
 
-def read_window(case: Case, plan: Plan) -> tuple[Scan, list[ScanNote]] | None:
+def read_window(case: Case, plan: Plan) -> tuple[Scan, list[Finding]] | None:
     """Return the part of a scan around its lesion, without labels, and `unlike_training` of the whole scan.
 
     The result is None if the case must be read whole.

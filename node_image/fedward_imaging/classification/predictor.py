@@ -24,10 +24,11 @@ from fedward_imaging.datasets.voxels.scans import Images, Scan, read_images, rea
 from fedward_imaging.prediction_checks.scan_check import ScanCheck
 from fedward_imaging.prediction_checks.suitability import judge_scan, separate_assumptions
 from fedward_imaging.training.allocation import reuse_freed_memory
-from fedward_imaging.training.plausibility import ScanNote, unlike_training
+from fedward_imaging.training.plausibility import unlike_training
 from fedward_imaging.training.prediction_device import PredictionDevice
 from fedward_protocol import classifier
 from fedward_protocol.decision import predicted_class
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -128,7 +129,7 @@ class Predictor:
         return self._device.run(self._model, compute)
 
 
-def read_for_classifier(case: Case, plan: Plan) -> tuple[Scan | Images, list[ScanNote] | None]:
+def read_for_classifier(case: Case, plan: Plan) -> tuple[Scan | Images, list[Finding] | None]:
     """Return a scan, or the part of it that the model needs, and the argument `of_voxels` of `judge_scan`.
 
     Raises:

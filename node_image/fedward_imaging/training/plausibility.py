@@ -18,7 +18,7 @@ from fedward_imaging.survey.copied_channels import describe_copies, equal_channe
 from fedward_imaging.training.grey_range import lacks_eight_bits
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.datasets.image_sizes import typical_size
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
@@ -35,22 +35,9 @@ _MEASURED_BY_CT = (-1500, 3100)
 """The Hounsfield units from noisy air to metal. Padding lies below them."""
 
 
-class ScanNote(str):
-    """A sentence that says why a scan may not suit a model, with the code of its `cause`."""
-
-    __slots__ = ("cause",)
-    cause: Code
-
-    @classmethod
-    def of(cls, cause: Code, text: str) -> ScanNote:
-        note = cls(text)
-        note.cause = cause
-        return note
-
-
 def unlike_training(
     image: NDArray[np.float32], spacing: NDArray[np.float64] | None, plan: Plan, crop: NDArray[np.float32] | None = None
-) -> list[ScanNote]:
+) -> list[Finding]:
     """Return a sentence for each sign in a scan's voxels that it does not suit a model.
 
     This is one step of `prediction_checks.suitability`, which predictions and evaluations call.
@@ -71,10 +58,10 @@ def unlike_training(
             f"the scan has no {', '.join(absent)}, so the result is from {found} alone and may be much less accurate; "
             "see the model's score without each channel in its report"
         )
-        warnings.append(ScanNote.of(Code.CHANNEL_MISSING, text))
+        warnings.append(Finding(code=Code.CHANNEL_MISSING, message=text))
     if crop is not None and not np.ptp(crop, axis=(1, 2, 3)).any():
         text = "the scan is blank in and around the lesion; check that the mask belongs to it"
-        warnings.append(ScanNote.of(Code.LABEL_ON_BLANK, text))
+        warnings.append(Finding(code=Code.LABEL_ON_BLANK, message=text))
     warnings += _damage(names, image, crop, plan)
     warnings += _repeated_channels(names, image)
     if spacing is not None:
@@ -87,36 +74,36 @@ def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
     return [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]
 
 
-def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization, plan: Plan) -> ScanNote | None:
+def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization, plan: Plan) -> Finding | None:
     scale = scale_of(values)
     if scale is Scale.CONSTANT:
         text = f"channel {name} has the same value in every voxel; export it again"
-        return ScanNote.of(Code.CHANNEL_CONSTANT, text)
+        return Finding(code=Code.CHANNEL_CONSTANT, message=text)
     if scaling.method != "window":  # each scan is scaled by itself, so its unit does not matter
         # A classifier of lesions has no window for CT either, so only its channel's name can rule CT out.
         may_take_ct = is_ct(name) or (plan.data.lesion and name == UNNAMED_CHANNEL)
         if scale is Scale.HOUNSFIELD and not may_take_ct:
             text = f"the scan looks like a CT, but the model's channel is {name}; check that it was trained on CT"
-            return ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
+            return Finding(code=Code.INTENSITIES_UNLIKE_TRAINING, message=text)
         return None
     found = f"values from {values.min():.4g} to {values.max():.4g}"
     if name in ct_channels(plan):
         remedy = "if it is a CT, convert it again with its intercept and without a window"
         text = f"channel {name} does not look like Hounsfield units, with {found}; {remedy}"
-        return None if scale.fits_ct else ScanNote.of(Code.NOT_HOUNSFIELD, text)
+        return None if scale.fits_ct else Finding(code=Code.NOT_HOUNSFIELD, message=text)
     if lacks_eight_bits(values, scaling):
         text = f"channel {name} has {found}, but the model was trained on 8-bit images; check the result"
-        return ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
+        return Finding(code=Code.INTENSITIES_UNLIKE_TRAINING, message=text)
     if _misses_window(values, scaling):
         trained = f"{scaling.lower:.4g} to {scaling.upper:.4g}"
         text = f"channel {name} has {found}, but the model was trained on {trained}; check its unit"
-        return ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
+        return Finding(code=Code.INTENSITIES_UNLIKE_TRAINING, message=text)
     return None
 
 
 def _damage(
     names: Sequence[str], image: NDArray[np.float32], crop: NDArray[np.float32] | None, plan: Plan
-) -> Iterator[ScanNote]:
+) -> Iterator[Finding]:
     channels: dict[Fault, list[str]] = {}
     for index, (name, scaling) in enumerate(zip(names, normalization_of(plan), strict=True)):
         has_window = scaling.method == "window"
@@ -132,7 +119,7 @@ def _damage(
         subject = f"channel {damaged[0]}" if len(damaged) == 1 else f"each of the channels {', '.join(damaged)}"
         effect = "the result misses what lies there" if fault is Fault.GAP else "the model may get too little contrast"
         text = f"{subject} {fault}, so {effect}; export the scan again"
-        yield ScanNote.of(Code.SLICES_BLANK if fault is Fault.GAP else Code.VALUES_EXTREME, text)
+        yield Finding(code=Code.SLICES_BLANK if fault is Fault.GAP else Code.VALUES_EXTREME, message=text)
 
 
 def _is_measured_ct(crop: NDArray[np.float32], channel: NDArray[np.float32]) -> bool:
@@ -150,23 +137,23 @@ def _misses_window(values: NDArray[np.float32], window: Normalization) -> bool:
     return bool(is_clipped or values.max() - lowest < _MIN_SPAN * (window.upper - window.lower))
 
 
-def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iterator[ScanNote]:
+def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iterator[Finding]:
     equal = equal_channels(image)
     colours = {index for index, name in enumerate(names) if colour_index(name) is not None}
     colour_pairs = set(combinations(sorted(colours), 2))
     if colour_pairs and colour_pairs <= set(equal):
         text = "the image is greyscale, but the model expects RGB; use the original colour image"
-        yield ScanNote.of(Code.INTENSITIES_UNLIKE_TRAINING, text)
+        yield Finding(code=Code.INTENSITIES_UNLIKE_TRAINING, message=text)
     for copies in describe_copies(names, equal):
         text = f"{copies}; give each its own file"
-        yield ScanNote.of(Code.CHANNEL_COPIED, text)
+        yield Finding(code=Code.CHANNEL_COPIED, message=text)
 
 
 def _is_in_pixels(spacing: NDArray[np.float64]) -> bool:
     return np.array_equal(spacing, (1, 1))
 
 
-def _size(image: NDArray[np.float32], spacing: NDArray[np.float64], plan: Plan) -> Iterator[ScanNote]:
+def _size(image: NDArray[np.float32], spacing: NDArray[np.float64], plan: Plan) -> Iterator[Finding]:
     """Yield a note if a 2D image, without its blank margins, is far larger or smaller than those of the training."""
     usual = plan.training.image_size_range
     if usual is None or len(spacing) != 2 or not (plan.training.resize or _is_in_pixels(spacing)):
@@ -187,10 +174,10 @@ def _size(image: NDArray[np.float32], spacing: NDArray[np.float64], plan: Plan) 
     if plan.training.resize:
         remedy = "resizing distorts it, so crop it to their view, or cut it into tiles of their proportions"
     text = f"the image's size is {show_size(size)} pixels, and that of the training images about {typical}; {remedy}"
-    yield ScanNote.of(Code.SIZE_UNLIKE_TRAINING, text)
+    yield Finding(code=Code.SIZE_UNLIKE_TRAINING, message=text)
 
 
-def _assumed_view(typical: str, *, is_larger: bool) -> ScanNote:
+def _assumed_view(typical: str, *, is_larger: bool) -> Finding:
     """Return the note for an image that resizing suits if it shows the training's view, as most such images do."""
     comparison = "smaller"
     remedy = "thin structures may be lost, and a part of a view needs the whole image instead"
@@ -201,10 +188,10 @@ def _assumed_view(typical: str, *, is_larger: bool) -> ScanNote:
         f"images far {comparison} than those of the training (about {typical} pixels) were resized, which is right "
         f"for the same view; {remedy}"
     )
-    return ScanNote.of(Code.VIEW_ASSUMED, text)
+    return Finding(code=Code.VIEW_ASSUMED, message=text)
 
 
-def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[ScanNote]:
+def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[Finding]:
     if plan.training.spacing is None:
         return
     ratios = spacing / np.array(plan.training.spacing)
@@ -215,4 +202,4 @@ def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -
         found = " × ".join(f"{each:.3g}" for each in spacing)
         trained = " × ".join(f"{each:.3g}" for each in plan.training.spacing)
         text = f"the spacing is {found} mm, but the model was trained at {trained} mm; check the header and the result"
-        yield ScanNote.of(Code.SPACING_UNLIKE_TRAINING, text)
+        yield Finding(code=Code.SPACING_UNLIKE_TRAINING, message=text)

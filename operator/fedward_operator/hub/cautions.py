@@ -13,9 +13,9 @@ from fedward_autoconfig.spec.draft import Choice
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.score_noise import exact_scores_warning
-from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan
 
 CONDITION = "SettingsChecked"
@@ -26,7 +26,7 @@ def cautions(
     plan: Plan,
     earlier: EarlierModel | None,
     sites: Iterable[Statistics] = (),
-) -> list[str]:
+) -> list[Finding]:
     """Return the warnings about a plan.
 
     Args:
@@ -49,7 +49,7 @@ def cautions(
         warnings += short_deadline_warning(plan, known)
     if earlier and not given["data"].get("modalities") and (unused := unused_channels(known, plan.data.modalities)):
         warnings.append(
-            Advice(
+            doubt(
                 "the data have channels that model.initial lacks, and that this job does not read: "
                 f"{', '.join(unused)}",
                 "to train on them, list all channels in data.modalities",
@@ -59,7 +59,7 @@ def cautions(
         warnings.append(exact_scores)
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
         warnings.append(
-            Advice(
+            doubt(
                 "the preprocessing of model.initial is unknown, so model.auto derives it from these data",
                 "point model.initial to the run, bundle or job that the weights came from, or set their channels, "
                 "normalisation, spacing and patch",
@@ -68,33 +68,33 @@ def cautions(
     return warnings
 
 
-def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[str]:
+def _test_left_out(plan: Plan, earlier: Plan) -> Iterator[Finding]:
     """Yield a warning if a job trains without a test at sites that have held out test patients for `model.initial`."""
     drops_test = earlier.data.test_share and not plan.data.test_share
     if drops_test and plan.rounds.count and set(plan.training_sites) & set(earlier.training_sites):
-        yield Advice(
+        yield doubt(
             "this job has no test set, so it leaves out the test patients of model.initial; a site trains on them "
             "only if it lacks that job's cohort",
             f"to score them, set data.testFraction: {earlier.data.test_share:g}",
         )
 
 
-def _nobody_held_out(plan: Plan, earlier: Plan) -> Iterator[str]:
+def _nobody_held_out(plan: Plan, earlier: Plan) -> Iterator[Finding]:
     """Yield a warning if a job counts on scores of patients who have all trained `model.initial`."""
     is_tested = plan.evaluation.external_sites or (plan.data.test_share and earlier.data.test_share)
     has_same_sites = set(plan.training_sites) <= set(earlier.training_sites)
     if has_same_sites and not (earlier.data.validation_fraction or is_tested):
-        yield Advice(
+        yield doubt(
             "model.initial was trained without validation patients, and this job can score only patients whom that "
             "model was not trained on, so there may be none",
             "add a site that did not train the model to evaluation.externalSites",
         )
 
 
-def other_method(reasons: Iterable[str]) -> Iterator[str]:
+def other_method(reasons: Iterable[str]) -> Iterator[Finding]:
     """Yield a warning if the `reasons` of the automatic choices show that few rounds have changed the method."""
     if any(TOO_SHORT_FOR_A_HEAD in reason for reason in reasons):
-        yield Advice(
+        yield doubt(
             f"a classifier that begins with fewer than {FIRST_STEP} rounds is fine-tuned, even if you add rounds "
             "later, whereas a longer job trains only a linear head",
             f"to try that method, start a new run with at least {FIRST_STEP} rounds",

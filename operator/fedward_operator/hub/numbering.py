@@ -15,7 +15,7 @@ from typing import TypeVar
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.findings import Code
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.program_syntax import asks_for_cases, syntax_nodes
 from fedward_protocol.text import listed
@@ -60,27 +60,13 @@ class Numbering:
         return cls(labels, channels, folders=folders)
 
 
-@dataclass(frozen=True, slots=True)
-class Mismatch:
-    """A difference between the sites' numberings. It `is_fatal` if the job would evidently mix the names up."""
-
-    code: Code
-    sites: tuple[str, ...]
-    message: str
-    remedy: str
-    is_fatal: bool
-
-    def __str__(self) -> str:
-        return f"{self.message}; {self.remedy}"
-
-
 def reads_files_itself(plan: Plan) -> bool:
     """Return whether a job sees the numbers in the files, instead of cases that are matched by name."""
     script = plan.model.script
     return not (plan.model.is_built_in or (script and asks_for_cases(script.files)))
 
 
-def compare_numberings(plan: Plan, sites: Mapping[str, Numbering]) -> Iterator[Mismatch]:
+def compare_numberings(plan: Plan, sites: Mapping[str, Numbering]) -> Iterator[Finding]:
     """Yield the differences that concern a job. Where its code may convert the numbers, they are not fatal."""
     if not reads_files_itself(plan):
         return
@@ -91,15 +77,20 @@ def compare_numberings(plan: Plan, sites: Mapping[str, Numbering]) -> Iterator[M
         yield from _folders(plan, {site: each.folders for site, each in sites.items()})
 
 
-def _channels(plan: Plan, by_site: Mapping[str, Mapping[str, int]]) -> Iterator[Mismatch]:
+def _mismatch(code: Code, sites: tuple[str, ...], message: str, remedy: str, *, is_fatal: bool) -> Finding:
+    """Return a difference between the numberings. It is an error if the job would evidently mix the names up."""
+    return Finding(code=code, severity="error" if is_fatal else "warning", sites=sites, message=message, remedy=remedy)
+
+
+def _channels(plan: Plan, by_site: Mapping[str, Mapping[str, int]]) -> Iterator[Finding]:
     names, sites = _differing(by_site)
     if names:
         message = f"the sites give the channels {listed(names)} different numbers, and this job reads the scans itself"
         remedy = f"store the channels in the same order at all sites, look them up in dataset.json, {_OR_BY_NAME}"
-        yield Mismatch(Code.CHANNEL_ORDER_DIFFERS, sites, message, remedy, not _may_convert(plan, names))
+        yield _mismatch(Code.CHANNEL_ORDER_DIFFERS, sites, message, remedy, is_fatal=not _may_convert(plan, names))
 
 
-def _labels(plan: Plan, by_site: Mapping[str, _Stored[str]]) -> Iterator[Mismatch]:
+def _labels(plan: Plan, by_site: Mapping[str, _Stored[str]]) -> Iterator[Finding]:
     names, sites = _differing(by_site)
     if not names:
         return
@@ -109,10 +100,10 @@ def _labels(plan: Plan, by_site: Mapping[str, _Stored[str]]) -> Iterator[Mismatc
     message = f"{clash or cause}, and this job reads the masks itself"
     remedy = f"give each label the same value in the masks of all sites, {_OR_BY_NAME}"
     is_fatal = bool(clash) and not _may_convert(plan, names)
-    yield Mismatch(Code.LABEL_VALUES_DIFFER, sites, message, remedy, is_fatal)
+    yield _mismatch(Code.LABEL_VALUES_DIFFER, sites, message, remedy, is_fatal=is_fatal)
 
 
-def _cells(plan: Plan, by_site: Mapping[str, _Stored[tuple[str, str]]]) -> Iterator[Mismatch]:
+def _cells(plan: Plan, by_site: Mapping[str, _Stored[tuple[str, str]]]) -> Iterator[Finding]:
     keys, sites = _differing(by_site)
     if keys:
         names = sorted({name for _, name in keys})
@@ -124,14 +115,14 @@ def _cells(plan: Plan, by_site: Mapping[str, _Stored[tuple[str, str]]]) -> Itera
             of_column = {site: _cells_of(own, column) for site, own in by_site.items()}
             has_clash |= bool(_find_clash(of_column))
         is_fatal = has_clash and not _may_convert(plan, names)
-        yield Mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, is_fatal)
+        yield _mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, is_fatal=is_fatal)
 
 
 def _cells_of(cells: _Stored[tuple[str, str]], column: str) -> _Stored[str]:
     return {name: texts for (own, name), texts in cells.items() if own == column}
 
 
-def _folders(plan: Plan, by_site: Mapping[str, Mapping[tuple[str, str], int]]) -> Iterator[Mismatch]:
+def _folders(plan: Plan, by_site: Mapping[str, Mapping[tuple[str, str], int]]) -> Iterator[Finding]:
     keys, sites = _differing(by_site)
     every_class = {name for own in by_site.values() for _, name in own}
     is_listed = any(target.classes for target in plan.data.targets or ()) or _names_all(plan, every_class)
@@ -139,7 +130,7 @@ def _folders(plan: Plan, by_site: Mapping[str, Mapping[tuple[str, str], int]]) -
         names = listed(sorted({name for _, name in keys}))
         message = f"the sites' folders number the classes {names} differently, and this job reads them itself"
         remedy = f"list all classes in the program, and number them by that list, {_OR_BY_NAME}"
-        yield Mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, not _is_hidden(plan))
+        yield _mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, is_fatal=not _is_hidden(plan))
 
 
 def _differing(by_site: Mapping[str, Mapping[_Key, object]]) -> tuple[list[_Key], tuple[str, ...]]:

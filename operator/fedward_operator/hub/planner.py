@@ -233,7 +233,7 @@ class Planner:
         numberings = {site: Numbering.of_statistics(each) for site, each in statistics.items()}
         mismatches = list(compare_numberings(plan, numberings))
         lack = lack_of_findings(plan.training_sites, statistics, plan.data) if plan.rounds.count else ""
-        if conflict := lack or ". ".join(str(each) for each in mismatches if each.is_fatal):
+        if conflict := lack or ". ".join(each.text for each in mismatches if each.severity == "error"):
             return Problem(reasons.SPEC_INVALID, conflict[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
@@ -247,9 +247,8 @@ class Planner:
         outlook = Outlook(plan, sizes)
         if rows := outlook.rows():
             files["outlook.json"] = json.dumps(rows)
-        doubts = outlook.warnings()
-        doubts += cautions(given, plan, earlier, shared.statistics.values())
-        doubts += map(str, mismatches)
+        warnings = (*outlook.warnings(), *cautions(given, plan, earlier, shared.statistics.values()), *mismatches)
+        doubts = [each.text for each in warnings]
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
         if doubts:

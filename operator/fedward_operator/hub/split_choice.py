@@ -11,7 +11,6 @@ from pydantic.alias_generators import to_camel
 from fedward_autoconfig import Choice
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, as_json
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
-from fedward_protocol.advice import Advice
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
 
@@ -55,9 +54,9 @@ def split_conflicts(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
         differing["data.fold"] = as_json(before.data.fold)
     if shared and differing:
         values = ", ".join(f"{field}: {json.dumps(value)}" for field, value in differing.items())
-        yield Advice(
-            f"its job had {values}, so it may have trained on patients whom this job holds out at {', '.join(shared)}",
-            f"remove {' and '.join(differing)} from this job, or rename a site that has only other patients now",
+        yield (
+            f"its job had {values}, so it may have trained on patients whom this job holds out at {', '.join(shared)}; "
+            f"remove {' and '.join(differing)} from this job, or rename a site that has only other patients now"
         )
 
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from fedward_autoconfig.small_sites import SiteSize, chance_of_scores, chances_of_regions
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.typed_dicts import SiteOutlookDict
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan, secure_quorum
 from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
@@ -83,13 +83,13 @@ class Outlook:
             rows.append(row)
         return rows
 
-    def warnings(self) -> list[str]:
+    def warnings(self) -> list[Finding]:
         """Return the warnings about sites that cannot train or will withhold scores, the gravest first."""
         if not self._is_limited:
             return []
         return [*self._warn_of_training(), *self._warn_of_scores(Split.TEST), *self._warn_of_scores(Split.VALIDATION)]
 
-    def missed_quorum(self) -> Advice | None:
+    def missed_quorum(self) -> Finding | None:
         """Return cause and remedy if the sites that are too small to train leave the job without its quorum."""
         plan = self._plan
         unable = self._negative(Split.TRAINING) if self._is_limited else {}
@@ -104,7 +104,7 @@ class Outlook:
         else:
             remedy = f"replace {listed(unable)} with larger sites, because this job needs at least {fewest}"
         statement = f"the job cannot reach its quorum of {plan.rounds.quorum}, because {self._cannot_train(unable)}"
-        return Advice(statement, self._remedy_for_training(unable, remedy))
+        return doubt(statement, self._remedy_for_training(unable, remedy))
 
     def sizes(self, name: str) -> SplitSizes:
         """Return the sizes of the splits at a known site."""
@@ -178,12 +178,12 @@ class Outlook:
     def _negative(self, split: Split) -> dict[str, Answer]:
         return {name: answer for name, answer in self._answers(split).items() if answer.is_negative}
 
-    def _warn_of_training(self) -> Iterator[Advice]:
+    def _warn_of_training(self) -> Iterator[Finding]:
         if missed := self.missed_quorum():
             yield missed
         elif unable := self._negative(Split.TRAINING):
             statement = f"{self._cannot_train(unable)}, so only the other sites take part"
-            yield Advice(statement, self._remedy_for_training(unable, f"remove {listed(unable)} from the job"))
+            yield doubt(statement, self._remedy_for_training(unable, f"remove {listed(unable)} from the job"))
 
     def _cannot_train(self, unable: Mapping[str, Answer]) -> str:
         return f"{_with_causes(unable)} cannot train under minCases{self._proviso(unable)}"
@@ -193,7 +193,7 @@ class Outlook:
             return otherwise
         return f"{self._advise_fitting()}hold out fewer patients, or {otherwise}"
 
-    def _warn_of_scores(self, split: Split) -> Iterator[Advice]:
+    def _warn_of_scores(self, split: Split) -> Iterator[Finding]:
         answers = self._answers(split)
         silent = self._negative(split)
         if silent and len(silent) == len(answers):
@@ -201,7 +201,7 @@ class Outlook:
                 f"no site is expected to release {split} scores under minCases{self._proviso(silent)}, so "
                 f"{self._consequence(split)}: {_with_causes(silent)}"
             )
-            yield Advice(statement, self._remedy_for_scores(split, silent))
+            yield doubt(statement, self._remedy_for_scores(split, silent))
             return
         losses = [f"{_with_causes(silent)} will probably withhold the {split} scores"] if silent else []
         sites_by_regions = defaultdict(list)
@@ -213,7 +213,7 @@ class Outlook:
         affected = {name: answer for name, answer in answers.items() if answer.is_negative or answer.rare_regions}
         if affected:
             statement = f"under minCases, {', and '.join(losses)}{self._proviso(affected)}"
-            yield Advice(statement, f"if you need those scores, {self._remedy_for_scores(split, affected)}")
+            yield doubt(statement, f"if you need those scores, {self._remedy_for_scores(split, affected)}")
 
     def _consequence(self, split: Split) -> str:
         plan = self._plan

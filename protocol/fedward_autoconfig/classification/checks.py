@@ -9,10 +9,10 @@ from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError, inherit_field, outputs
 from fedward_autoconfig.spec.settings import Settings
 from fedward_protocol import classifier
-from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Plan
 
 
@@ -88,7 +88,7 @@ def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
             draft.record(f"data.targets[{position}].threshold", threshold, REASON)
 
 
-def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
+def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[Finding]:
     """Yield a warning for each target of an evaluation-only job whose threshold may differ from the earlier model's."""
     if plan.rounds.count or outputs(plan.data.targets or ()) != outputs(earlier.plan.data.targets or ()):
         return
@@ -98,8 +98,8 @@ def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
         subject = f"the threshold of {target.name}"
         own = classifier.threshold_from_share(plan.data, target) or target.threshold
         if own is not None and theirs not in (None, own):
-            yield f"{subject} is {own:.3g}, but model.initial has {theirs:.3g}"
+            yield doubt(f"{subject} is {own:.3g}, but model.initial has {theirs:.3g}")
         elif own is None and theirs is not None:
-            yield Advice(f"{subject} is chosen again, although model.initial has {theirs:.3g}", remedy)
+            yield doubt(f"{subject} is chosen again, although model.initial has {theirs:.3g}", remedy)
         elif own is None and len(target.classes or ()) == 2:
-            yield Advice(f"{subject} is chosen again, because none is recorded for model.initial", remedy)
+            yield doubt(f"{subject} is chosen again, because none is recorded for model.initial", remedy)

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from fedward_autoconfig.segmentation.regions import Regions, brats_regions, declares_labels, name_regions
 from fedward_autoconfig.spec.draft import Draft, show_names
 from fedward_autoconfig.spec.earlier import inherit_field
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.initial_names import match_names
 from fedward_protocol.plan import Plan
 
@@ -63,7 +63,7 @@ def trains_new_unet(draft: Draft) -> bool:
     return draft.network.fits_stages and not only_refines(draft)
 
 
-def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
+def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[Finding]:
     """Yield warnings about the labels of a job that trains on from `model.initial`.
 
     They name the regions that the job adds, the labels in the data that it does not learn, and the regions that the
@@ -75,16 +75,18 @@ def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
     positions = match_names(list(regions), plan.training.initial_outputs or list(regions), label_name)
     if added := [name for name, position in zip(regions, positions, strict=True) if position is None]:
         statement = f"this job also learns {show_names(added)}, unlike model.initial"
-        yield Advice(statement, "to choose otherwise, set data.regions")
+        yield doubt(statement, "to choose otherwise, set data.regions")
     if left_out := _labels_outside(regions, sites):
-        yield Advice(
+        yield doubt(
             f"the data have labels that this job does not learn: {show_names(label.name for label in left_out)}",
             'to learn one, add it to data.regions; a site that has not annotated it must list it as "undrawn" in '
             "dataset.json",
         )
     undrawn = set.intersection(*({label_name(each.name) for each in site.labels if not each.drawn} for site in sites))
     if unseen := [name for name, labels in regions.items() if undrawn.intersection(map(label_name, labels))]:
-        yield f"no site has annotated {show_names(unseen)}, so the model may forget it without any score showing this"
+        yield doubt(
+            f"no site has annotated {show_names(unseen)}, so the model may forget it without any score showing this"
+        )
 
 
 def _labels_outside(regions: Regions, sites: Sequence[Statistics]) -> list[LabelStatistics]:

@@ -9,9 +9,9 @@ from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.segmentation.augmentation import prediction_passes
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.training.samples import Samples
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import FEWEST_CHECKED_CASES
 from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
@@ -100,7 +100,7 @@ class LargeStudy:
         return round(2 * FEWEST_PROFILED_PATIENTS * pool.cases / pool.largest_site.patients)
 
 
-def short_training_warning(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
+def short_training_warning(plan: Plan, sites: Sequence[Statistics]) -> Iterator[Finding]:
     """Yield a warning if the training is too short to do a large dataset justice."""
     labels = len(plan.data.region_names)
     is_meant_to_be_short = not plan.rounds.count or plan.model.initial or plan.training.differential_privacy
@@ -115,7 +115,7 @@ def short_training_warning(plan: Plan, sites: Sequence[Statistics]) -> Iterator[
         needed += cases * _crops_per_scan(plan, site)
     passes = plan.rounds.count * trained / needed
     if passes < _MIN_PASSES:
-        yield Advice(
+        yield doubt(
             f"this training is too short for {sum(site.cases for site in sites):,} cases: its patches cover the "
             f"scans about {passes:.2g} times, so treat the model as preliminary",
             "use full effort on GPUs, or add rounds",

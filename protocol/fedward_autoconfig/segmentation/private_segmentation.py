@@ -16,9 +16,9 @@ from fedward_autoconfig.spec.draft import Draft, show_names
 from fedward_autoconfig.training.methods import ROBUST_RULES
 from fedward_autoconfig.training.private_sums import choose_secure_sum, noise_of_mean, signal_to_noise
 from fedward_autoconfig.training.score_noise import choose_score_noise
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.dinov2_sizes import COLOURS, WIDTH
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
@@ -96,10 +96,10 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
     )
 
 
-def unscored_warning(plan: Plan) -> Iterator[str]:
+def unscored_warning(plan: Plan) -> Iterator[Finding]:
     """Yield a warning if a job holds out no patient on whom its model could be scored."""
     if not (plan.data.validation_fraction or plan.test_sites):
-        yield Advice(
+        yield doubt(
             "the job may end without any score, because it trains on all patients except those that a dataset itself "
             "holds out",
             "add test patients with data.testFraction (--test-fraction) or evaluation.externalSites",

@@ -9,10 +9,10 @@ from itertools import pairwise
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import Draft, show_names
-from fedward_protocol.advice import Advice
 from fedward_protocol.datasets.label_values import matching_labels
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import COARSENINGS, LabelStatistics, Statistics
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.plan.base import LONGEST_SIDE
 
@@ -114,7 +114,7 @@ def state_ceilings(draft: Draft, pool: CombinedStatistics) -> None:
         draft.explain(field, f"the detail that this costs {show_names(unknown)} is unknown, as minCases withholds it")
 
 
-def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
+def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> Finding | None:
     """Return a warning if the plan's grid is too coarse for a label."""
     training = plan.training
     across = (plan.model.network or Network()).slice_axis(len(training.patch))
@@ -128,10 +128,10 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
         f"{show_names(_shown(low))}"
     )
     if LONGEST_SIDE in (training.resized_shape or ()):
-        return Advice(loss, "export the images at one scale, and set training.resize to false")
+        return doubt(loss, "export the images at one scale, and set training.resize to false")
     size = "training.pictureSize" if training.picture_size else "training.patch"
     remedy = f"a larger {size}" if training.resize else "a finer training.spacing"
-    return Advice(loss, f"set {remedy}, or use full effort on GPUs, which chooses it for you")
+    return doubt(loss, f"set {remedy}, or use full effort on GPUs, which chooses it for you")
 
 
 def _shown(found: Mapping[str, float]) -> list[str]:

@@ -27,6 +27,7 @@ from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.prediction_checks import choose_prediction_checks
 from fedward_protocol import probe
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding
 from fedward_protocol.networks.table import DEFAULT_PROBE, network_names
 from fedward_protocol.plan import Plan, metric_name, needed_metrics
 from fedward_protocol.plan.deep_supervision import HEADS, TIED_HEAD, overlooked_heads
@@ -101,7 +102,7 @@ def _dropped_metric(job: Settings) -> Iterator[tuple[str, str]]:
         yield "evaluation.metric", f"{cause}; {remedy}"
 
 
-def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
+def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[Finding]:
     """Yield warnings about a segmentation plan.
 
     They concern a resolution that is too coarse for a label, labels that differ from those of `model.initial`,

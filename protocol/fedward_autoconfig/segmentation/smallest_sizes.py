@@ -8,7 +8,7 @@ from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel
 from fedward_autoconfig.spec.settings import Settings
-from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.brats import is_brats
 
@@ -26,17 +26,17 @@ def inherit_smallest_sizes(draft: Draft, earlier: EarlierModel) -> None:
         draft.overwrite(_FIELD, stored | given, REASON)
 
 
-def other_smallest_sizes(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
+def other_smallest_sizes(plan: Plan, earlier: EarlierModel) -> Iterator[Finding]:
     """Yield a warning for each region that an evaluation does not score at its model's smallest size."""
     if plan.rounds.count:
         return
     own = plan.data.smallest_sizes or {}
     for region, size in (earlier.thresholds or {}).items():
         if region in own and own[region] != size:
-            yield f"the smallest size of {region} is {own[region]:g}, but model.initial has {size:g}"
+            yield doubt(f"the smallest size of {region} is {own[region]:g}, but model.initial has {size:g}")
         elif region not in own and size and region in plan.data.region_names:
             statement = f"the smallest size of {region} in model.initial, {size:g}, is not applied"
-            yield Advice(statement, "create the job again once all its sites are connected and upgraded")
+            yield doubt(statement, "create the job again once all its sites are connected and upgraded")
 
 
 def smallest_size_conflicts(job: Settings) -> Iterator[tuple[str, str]]:

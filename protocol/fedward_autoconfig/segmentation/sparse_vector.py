@@ -12,7 +12,7 @@ from statistics import median_high
 from typing import Any
 
 from fedward_autoconfig.spec.draft import Draft
-from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.networks.table import network_names
 from fedward_protocol.plan import FedAvgM, Plan, SparseVector
 from fedward_protocol.plan.aggregation import MOST_SERVER_RATE
@@ -84,19 +84,19 @@ def choose_sparse_vector(draft: Draft, samples: Sequence[int], rounds: int) -> N
     )
 
 
-def small_clip_warning(plan: Plan) -> Iterator[str]:
+def small_clip_warning(plan: Plan) -> Iterator[Finding]:
     """Yield a warning if the `clip` of the filter `svt` is too small even for the largest server learning rate."""
     rule = plan.aggregation
     if plan.training.update_rms and isinstance(rule, FedAvgM) and rule.server_learning_rate == MOST_SERVER_RATE:
         for each in plan.privacy.filters:
             if isinstance(each, SparseVector) and each.clip < _CLIP:
-                yield (
-                    f"with a clip of {each.clip:g} in the filter svt, the weights may move too little to learn; leave "
-                    "out clip, which does not change ε"
+                yield doubt(
+                    f"with a clip of {each.clip:g} in the filter svt, the weights may move too little to learn; "
+                    "leave out clip, which does not change ε"
                 )
 
 
-def untuned_warning(plan: Plan) -> Iterator[str]:
+def untuned_warning(plan: Plan) -> Iterator[Finding]:
     """Warn if an automatic job has the filter `svt`, but lacks some or all of the settings that are tuned for it."""
     filters = [each.name for each in plan.privacy.filters]
     network = plan.model.network
@@ -105,7 +105,7 @@ def untuned_warning(plan: Plan) -> Iterator[str]:
     if plan.training.update_rms:
         scale = network.args.get("logit_scale", 1)
         if plan.model.initial and network.row.tuning and scale != LOGIT_SCALE:
-            yield Advice(
+            yield doubt(
                 f"model.initial has a logit_scale of {scale}, but the settings for the filter svt are tuned for "
                 f"{LOGIT_SCALE}, so the noise may cost more than the training gains",
                 "compare the scores with those of model.initial, or train a new model with the filter",
@@ -118,7 +118,7 @@ def untuned_warning(plan: Plan) -> Iterator[str]:
         remedy = "make svt the only filter of a job without differential privacy"
     else:
         remedy = f"they need quick effort, a pretrained {tuned}, and no aggregation but FedAvgM"
-    yield Advice("the job lacks the settings for the filter svt, so the model will probably learn little", remedy)
+    yield doubt("the job lacks the settings for the filter svt, so the model will probably learn little", remedy)
 
 
 def _rounded(value: float) -> float:

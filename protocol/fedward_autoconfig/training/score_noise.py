@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from fedward_autoconfig.spec.draft import Draft
-from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Data, DifferentialPrivacy, Plan, ScoreNoise, Training, metric_name
 from fedward_protocol.plan.evaluation import MOST_SCORE_DELTA, SCORE_EPSILONS
 from fedward_protocol.privacy.gaussian import gaussian_epsilon
@@ -37,7 +37,7 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
         draft.choose("evaluation.every", max(1, draft.get("rounds.count")), reason)
 
 
-def exact_scores_warning(plan: Plan) -> str | None:
+def exact_scores_warning(plan: Plan) -> Finding | None:
     """Return a warning if a differentially private job has a metric that cannot take noise, or else None."""
     task = plan.model.built_in_task
     if task is None or plan.training.differential_privacy is None or plan.evaluation.noise:
@@ -45,7 +45,7 @@ def exact_scores_warning(plan: Plan) -> str | None:
     metric = plan.evaluation.metric or task.default_metric
     if can_have_noise(task, metric, tuple(plan.data.regions or ())):
         return None
-    return Advice(
+    return doubt(
         "the scores leave the sites without noise, so the job's ε does not cover them, because no noise can be added "
         f"to {metric}",
         f"set evaluation.metric to {task.default_metric}",

@@ -17,7 +17,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, AwareDatetime, Field, PlainSerializer, TypeAdapter
 
-from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Frozen, JobIdentity
 from fedward_protocol.splits import Split
 
@@ -237,7 +237,7 @@ class Cohort:
         present = {member.case for member in self.members if member.split == split and not member.has_left}
         return present.difference(self.altered)
 
-    def notes(self) -> Iterator[str]:
+    def notes(self) -> Iterator[Finding]:
         """Yield what has happened to the data since the cohort was fixed, without names."""
         counts = {
             "new cases wait for the next job": self.changes.waiting,
@@ -246,11 +246,11 @@ class Cohort:
             "cases have other scans than at the job's start": self.changes.changed_scans,
             "cases have other labels than at the job's start": self.changes.changed_labels,
         }
-        yield from (f"{count} {text}" for text, count in counts.items() if count)
+        yield from (_change(f"{count} {text}") for text, count in counts.items() if count)
         if count := self.changes.unknown_opt_outs:
-            yield Advice(f"{count} lines of the opt-outs do not name exactly one patient", "correct them")
+            yield _change(f"{count} lines of the opt-outs do not name exactly one patient", "correct them")
         if count := self.changes.other_split:
-            yield Advice(
+            yield _change(
                 f"{count} cases that the dataset's split holds out stay in another split, and may be trained on",
                 "start a new job with a new model to get scores for the declared split",
             )
@@ -283,3 +283,7 @@ class PatientUse(Frozen):
     split: FixedSplit
     cases: int
     has_left: bool
+
+
+def _change(statement: str, remedy: str = "") -> Finding:
+    return Finding(code=Code.DATA_CHANGED, message=statement, remedy=remedy)

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan
 
 FILTERS_ADDED = "FiltersAdded"
@@ -23,7 +23,7 @@ def shows_added_clip(plan: Plan, applied: Sequence[str]) -> bool:
     return bool(added) and added[-1] == "normClip" and not plan.aggregation.is_secure
 
 
-def added_filter_warning(plan: Plan, applied: Iterable[str], steps: int = 0) -> Advice | None:
+def added_filter_warning(plan: Plan, applied: Iterable[str], steps: int = 0) -> Finding | None:
     """Return a warning if a site's policy adds a privacy filter that may keep a built-in task from learning much.
 
     `applied` names all filters that run at the site, including the job's own. `steps` are those of the site's
@@ -37,14 +37,14 @@ def added_filter_warning(plan: Plan, applied: Iterable[str], steps: int = 0) -> 
     harmful = sorted(added.keys() & _harmful_to(plan, has_svt="svt" in own))
     if not harmful and "normClip" in added and _has_long_rounds(plan, steps) and not shows_added_clip(plan, names):
         cover = "secure aggregation" if plan.aggregation.is_secure else "a later filter"
-        return Advice(
+        return doubt(
             "the hospital's requiredFilters add normClip to a job with long rounds, and "
             f"{cover} hides from the hub whether that shortens the updates",
             'ask the hospital whether its gateway logs "update clipped", and if so to raise maxNorm or remove normClip',
         )
     if not harmful:
         return None
-    return Advice(
+    return doubt(
         f"the hospital's requiredFilters add {' and '.join(harmful)} to the job's filters, which the training settings "
         "do not allow for, so the model may learn less",
         "ask the hospital for the bounds and adapt the job to them, or agree on one filter that only the job names",

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 
-from fedward_protocol.advice import Advice
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.patient_split import estimate_training
+from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Filter, GaussianNoise, Percentile, Plan, SparseVector
 from fedward_protocol.privacy.sampled import Sampling
 from fedward_protocol.privacy.shared_noise import job_mu, noise_parts
@@ -60,7 +60,7 @@ def training_patients(plan: Plan, patients: int) -> int:
     return estimate_training(patients, plan.data.validation_fraction + plan.data.test_share)
 
 
-def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) -> str | None:
+def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) -> Finding | None:
     """Return a warning if a job would spend its ε on a model that hardly learns.
 
     Args:
@@ -76,7 +76,7 @@ def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) 
     most = _MAX_PROBE_NOISE if plan.model.is_probe else MOST_NOISE
     if ratio <= most:
         return None
-    return Advice(
+    return doubt(
         f"the model will probably learn little for its ε: with {parameters:,} trained parameters and about "
         f"{sum(patients):,} training patients, the noise is {ratio:,.1f} times the signal, and should be below "
         f"{most:g}",

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Protocol
 
-from fedward_protocol.advice import Advice
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan.evaluation import Evaluation
 from fedward_protocol.scores.known_metrics import Direction, direction_of
 
@@ -71,14 +71,15 @@ def awaits_first_score(model_round: int, planned_rounds: int) -> bool:
     return 2 * model_round <= planned_rounds
 
 
-def direction_warning(evaluation: Evaluation, regions: Collection[str] | None) -> str | None:
+def direction_warning(evaluation: Evaluation, regions: Collection[str] | None) -> Finding | None:
     """Return a warning if a job's direction contradicts what is known about its metric."""
     known = direction_of(evaluation.metric, regions or ())
     if known is None or known == evaluation.direction:
         return None
     better = "lower" if known == "minimize" else "higher"
-    return Advice(
-        f"a {better} {evaluation.metric} is better, but the job's direction is {evaluation.direction}, which selects "
-        "the worst model",
-        f"set evaluation.direction to {known}",
+    return Finding(
+        code="WrongDirection",
+        message=f"a {better} {evaluation.metric} is better, but the job's direction is {evaluation.direction}, "
+        "which selects the worst model",
+        remedy=f"set evaluation.direction to {known}",
     )

@@ -168,7 +168,7 @@ class Site:
         return values
 
     def warnings(self) -> list[str]:
-        return list(read_notes(self.state))
+        return list(map(str, read_notes(self.state)))
 
     def _file(self, name: int | str) -> Path:
         return self.folder / f"{name}.safetensors"

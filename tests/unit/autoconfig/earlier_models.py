@@ -28,7 +28,7 @@ def planned(statistics, earlier=None, model=None, versions=(), **given):
     written = FederatedJob.model_validate(document)
     job, _ = configured(written, named([statistics]), has_gpu=False, versions=versions, earlier=earlier)
     plan = resolve(job, {"north": {}}, None, "example.org", "e" * 64 if "initial" in model else None)
-    return plan, cautions(spec, plan, earlier)
+    return plan, list(map(str, cautions(spec, plan, earlier)))
 
 
 def trained(statistics, thresholds=None, **given):

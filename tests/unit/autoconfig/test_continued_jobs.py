@@ -36,7 +36,9 @@ def test_a_new_label_is_learnt_with_the_optimiser_of_a_new_model(first):
 def test_a_new_sequence_is_named_unless_the_job_chooses_its_channels(data, warnings):
     earlier, grown = trained(site(channels=("t1n",))), site(channels=("t1n", "adc"))
     plan, _ = planned(grown, earlier, data=data)
-    assert sum("adc" in each for each in cautions(job_spec([grown], data=data), plan, earlier, [grown])) == warnings
+    assert (
+        sum("adc" in str(each) for each in cautions(job_spec([grown], data=data), plan, earlier, [grown])) == warnings
+    )
 
 
 @pytest.mark.parametrize(("then", "now"), [({}, PRIVATE), (PRIVATE, {})])

@@ -58,7 +58,7 @@ def continued(earlier, *sites, **given):
     del spec["sites"]
     plan = plan_for(*sites, **spec)
     plan = plan.model_copy(update={"model": plan.model.model_copy(update={"initial": "0" * 64})})
-    return plan, " ".join(segmentation_cautions(plan, sites))
+    return plan, " ".join(map(str, segmentation_cautions(plan, sites)))
 
 
 def test_a_model_keeps_its_channels_at_a_site_that_lacks_one():

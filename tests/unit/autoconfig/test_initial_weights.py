@@ -40,7 +40,7 @@ def continued(earlier, *sites, names=None, **given):
     labels = {name: {} for name in statistics}
     plan = resolve(job, labels, None, "example.org", DIGEST, earlier.lineage if earlier else ())
     check_substitutes(given_fields(asked.spec), plan, model)
-    return plan, "\n".join(cautions(given_fields(asked.spec), plan, model, sites))
+    return plan, "\n".join(map(str, cautions(given_fields(asked.spec), plan, model, sites)))
 
 
 @pytest.mark.parametrize("labels", [("kidney", "liver"), ("liver",), ("liver", "renal"), ("Liver", "cyst", "spleen")])

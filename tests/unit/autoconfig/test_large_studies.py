@@ -46,7 +46,7 @@ def test_steps_grow_with_the_cases_and_without_a_jump():
 )
 def test_the_plan_says_when_it_is_too_short_for_a_large_data_set(sites, effort, warns):
     found = cautions(job_spec(sites), plan_for(*sites, effort=effort), None, sites)
-    assert any("too short for" in each for each in found) == warns
+    assert any("too short for" in each.message for each in found) == warns
 
 
 @pytest.mark.parametrize("effort", ["quick", "full"])

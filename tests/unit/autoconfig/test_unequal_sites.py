@@ -56,7 +56,7 @@ def test_sites_with_too_many_cases_for_epochs_get_the_rounds_of_equal_sites(size
 )
 def test_a_deadline_that_would_leave_out_the_largest_site_gets_a_warning(deadline, quorum, is_warned):
     plan = plan_for(*BRAINS, rounds={"deadline": deadline, "quorum": quorum})
-    assert any("rounds.deadline" in each for each in cautions(job_spec(BRAINS), plan, None, BRAINS)) == is_warned
+    assert any("rounds.deadline" in str(each) for each in cautions(job_spec(BRAINS), plan, None, BRAINS)) == is_warned
 
 
 # An epoch has 10 steps at this site, and 2 at one with 40 cases.

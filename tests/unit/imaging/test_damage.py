@@ -51,7 +51,7 @@ def test_check_and_prediction_name_the_same_damage(place, value, code, fault, is
 
     assert notice.cases == ("odd",)
     assert fault in notice.message
-    assert fault in note
+    assert fault in note.message
     assert unlike_training(scan[None], None, mri_plan(robustScaling=True)) == ([] if is_repaired else [note])
 
 

@@ -73,7 +73,7 @@ def segmentation_plan(channels, **training):
 def test_both_tasks_warn_of_the_same_unlike_scans(plan_of, channels, scaling, image, warning):
     plan = plan_of(channels=channels, normalization=[scaling] * len(channels))
     found = unlike_training(image, None, plan)
-    assert [warning in each for each in found] == [True] if warning else found == []
+    assert [warning in each.message for each in found] == [True] if warning else found == []
 
 
 @pytest.mark.parametrize("resize", [True, False])
@@ -93,5 +93,5 @@ def test_an_image_far_from_the_size_of_the_training_gets_a_note(shape, margin, i
     plan = plan_for(site((200, 160)), effort="quick", training={"resize": resize})
     image = np.pad(IMAGE[:, : shape[0], 1 : shape[1] + 1], [(0, 0), (margin, margin), (0, 0), (0, 0)])
     notes = unlike_training(image, np.ones(2), plan)
-    assert [note.cause for note in notes] == (if_resized if resize else otherwise)
-    assert all("200 × 160" in note for note in notes)
+    assert [note.code for note in notes] == (if_resized if resize else otherwise)
+    assert all("200 × 160" in note.message for note in notes)

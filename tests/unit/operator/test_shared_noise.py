@@ -110,6 +110,6 @@ def test_noise_to_signal_is_the_length_of_the_averaged_noise():
 
 def test_a_plan_that_cannot_learn_gets_a_warning():
     plan = shared_plan(0, model={"network": {}}, data={"dataset": "scans"})
-    assert "350,000 trained parameters" in learning_warning(plan, 350_000, [100] * 5)
+    assert "350,000 trained parameters" in learning_warning(plan, 350_000, [100] * 5).message
     assert learning_warning(plan, 900, [100] * 5) is None
     assert learning_warning(plan, 350_000, [10_000] * 5) is None

@@ -90,8 +90,9 @@ def compare(
         raise InputError(f"{out}: is the folder of a single run; choose another --out")
     if find_spec("matplotlib") is None:
         raise InputError(f"the figures of a comparison need matplotlib; install it with: {install_command('node')}")
-    printed: list[str] = []
-    say = RecordingView(new_view(), printed).say
+    printed: list[Finding] = []
+    view = RecordingView(new_view(), printed)
+    say = view.say
     if simulated_sites is None:
         _check_sites(request)
     with output_folder(out), locked_comparison(out):
@@ -127,7 +128,7 @@ def compare(
         baselines = {each.variant.name for each in trainings if each.variant.kind != FEDERATED}
         # A federated training checks the sites itself.
         first = trainings[0]
-        checked = _review_sites(federated(first.fold), out, say) if first.variant.name in baselines else None
+        checked = _review_sites(federated(first.fold), out, view) if first.variant.name in baselines else None
         with _sharing_features(run, out.resolve() / COMPARED_FEATURES) as run_sharing:
             outcome = train_all(design, trainings, run_sharing, lambda: RecordingView(new_view(), printed))
         check_copies(folders)  # each run checks too, but only when it begins
@@ -161,12 +162,12 @@ def _sharing_features(run: RunJob, folder: Path) -> Iterator[RunJob]:
             shutil.rmtree(folder, ignore_errors=True)
 
 
-def _review_sites(job: JobFile, out: Path, say: Callable[[str], None]) -> tuple[Finding, ...] | None:
+def _review_sites(job: JobFile, out: Path, view: View) -> tuple[Finding, ...] | None:
     """Show and return the warnings about the data of the user's sites; None if the job reads its data itself."""
     plan = job.plan()
     if not plan.model.is_built_in:
         return None
-    review_findings(out, job, plan, job.site_data or survey_sites(job, say), say)
+    review_findings(out, job, plan, job.site_data or survey_sites(job, view.say), view)
     return read_data_check(out).warnings
 
 

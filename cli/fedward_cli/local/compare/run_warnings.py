@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from fedward_cli.records.findings import TEST_EMPTY
 from fedward_cli.report.findings import findings_of, label_pages
 from fedward_cli.report.findings.data_sets import of_warnings
 from fedward_cli.report.paired.cases import held_out_cases
@@ -41,7 +40,7 @@ def warnings_of_runs(
     sites: Collection[str] | None = None,
     baselines: Collection[str] = (),
     checked: Sequence[Finding] | None = None,
-    printed: Sequence[str] = (),
+    printed: Sequence[Finding] = (),
 ) -> Iterator[str]:
     """Yield each cause of the runs' warnings once, with the variants that have it.
 
@@ -49,7 +48,7 @@ def warnings_of_runs(
         sites: the user's sites. Any other site of a run is a pool of their cases.
         baselines: the variants that train at one site, or on a pool.
         checked: the warnings about the user's sites, which count if no federated run has checked them.
-        printed: the messages that the command has printed so far. One line refers to the warnings among them.
+        printed: the warnings that the command has printed so far. One line refers to them.
     """
     federated = [run for run in runs if run.variant not in baselines]
     warnings: list[tuple[Finding, str]] = []
@@ -63,9 +62,7 @@ def warnings_of_runs(
         if run.variant in baselines and federated:  # only a model of all sites can compare their labels
             settled.update((*WARNINGS, Code.LABELS_CONTRADICTED))
             settled.update(CAUSES)  # other sites' scans are expected to be unlike those of a site alone
-        for finding in findings_of(run):
-            if run.fold is not None and TEST_EMPTY in finding.message and _is_tested_in_other_folds(run, runs):
-                continue
+        for finding in findings_of(_without_expected_gap(run, runs)):
             if finding.severity != "note" and finding.code not in settled:
                 own = tuple(site for site in finding.sites if sites is None or site in sites)
                 _add(causes, finding.model_copy(update={"sites": own}), run)
@@ -73,7 +70,7 @@ def warnings_of_runs(
     yield from _without_repeats(warnings, printed)
 
 
-def _without_repeats(warnings: Iterable[tuple[Finding, str]], printed: Sequence[str]) -> Iterator[str]:
+def _without_repeats(warnings: Iterable[tuple[Finding, str]], printed: Sequence[Finding]) -> Iterator[str]:
     earlier = []
     for finding, text in warnings:
         if is_needless_repeat(finding, printed):
@@ -93,6 +90,14 @@ def bias_notes(runs: Iterable[Run]) -> list[Finding]:
                 # A baseline's site can be a pool, whose name the user does not know.
                 notes.setdefault(finding.code, finding.model_copy(update={"sites": ()}))
     return list(notes.values())
+
+
+def _without_expected_gap(run: Trained, runs: Sequence[Trained]) -> Trained:
+    """Drop a fold's warning about sites without a test score, if other folds test their patients."""
+    others = tuple(each for each in run.result.problems if each.test != "empty")
+    if run.fold is None or others == run.result.problems or not _is_tested_in_other_folds(run, runs):
+        return run
+    return replace(run, result=run.result.model_copy(update={"problems": others}))
 
 
 def _is_tested_in_other_folds(run: Trained, runs: Sequence[Trained]) -> bool:

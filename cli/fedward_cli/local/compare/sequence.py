@@ -26,6 +26,7 @@ from fedward_cli.report.wording import plural
 from fedward_cli.runs import Run
 from fedward_cli.terminal.remaining import RemainingTime, in_words
 from fedward_cli.terminal.view import View
+from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.reasons import RefusedError
 
@@ -199,6 +200,16 @@ class _TrainingView(View):
     def say_about_data(self, text: str) -> None:
         if not self._is_baseline:
             self.say(text)
+
+    def warn(self, finding: Finding, text: str = "") -> None:
+        text = text or str(finding)
+        self._own.add(text)
+        if text not in self._said:
+            self._view.warn(finding, text)
+
+    def warn_about_data(self, finding: Finding, text: str = "") -> None:
+        if not self._is_baseline:
+            self.warn(finding, text)
 
     def _without_known_verdict(self, site: SiteProgress) -> SiteProgress:
         if site.label_code not in WARNINGS:

@@ -49,17 +49,15 @@ def _unexchanged_findings(run: Run) -> Iterator[Finding]:
         unexchanged = UnexchangedTensors.read(Layout.read(run.files.model))
     except (OSError, RefusedError):  # the run has no final model, or was passed on without it
         return
-    for code, warning in unexchanged.warnings():
-        yield Finding(code=code, message=sentence(warning.statement), remedy=sentence(warning.remedy))
+    for warning in unexchanged.warnings():
+        yield warning.changed(message=sentence(warning.message), remedy=sentence(warning.remedy))
 
 
 def _of_problem(problem: Problem, result: Result) -> Finding:
     # Even with right labels, a classifier is confidently wrong about some cases.
     is_usual = problem.reason == Code.LABELS_CONTRADICTED and result.decision_rule is not None
-    return Finding(
-        code=problem.reason,
+    return problem.finding.changed(
         severity="note" if is_usual or problem.reason in Mark.NOTE.codes else "warning",
-        sites=(problem.site,) if problem.site else (),
-        message=sentence(problem.statement or problem.detail or explain(problem.reason, "")),
+        message=sentence(problem.finding.message or explain(problem.reason, "")),
         remedy=sentence(problem.remedy) or _REMEDIES.get(problem.reason, ""),
     )

@@ -11,7 +11,6 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import contents_of
 from fedward_cli.folders.run_data import UsedData, training_data
 from fedward_cli.records import Result
-from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.wording import plural
 from fedward_cli.runs import Run
@@ -148,7 +147,7 @@ def _check_complete(runs: Sequence[FoldRun]) -> None:
     if missing := [f"fold {number}" for number in range(1, count + 1) if number not in given]:
         raise NoPartitionError(f"there is no result of {listed(missing)}; all {count} folds are needed")
     for run in runs:
-        if run.result.state != "Completed" or any(TEST_MISSING in each.detail for each in run.result.problems):
+        if run.result.state != "Completed" or run.result.lacks_test:
             raise NoPartitionError(f"{run.fold} lacks the test of a site; its report says how to go on")
 
 

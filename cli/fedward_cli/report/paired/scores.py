@@ -9,7 +9,6 @@ from pathlib import Path
 from statistics import fmean
 
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split, shown_metric
-from fedward_cli.records.findings import TEST_MISSING
 from fedward_cli.records.scores import OverlapState
 from fedward_cli.report.paired.cases import CaseKey, ScoredCase, held_out_cases
 from fedward_cli.report.paired.coverage import ByRun, Coverage
@@ -147,7 +146,7 @@ class PairedScores:
         """Return the runs that have scores of single cases, and predict the same as the reference."""
         scored = [run for run in runs if self._cases[run.folder]]
         left_out = [run for run in runs if run not in scored]
-        untested = [run for run in left_out if any(TEST_MISSING in each.detail for each in run.result.problems)]
+        untested = [run for run in left_out if run.result.lacks_test]
         if untested:
             self.warnings.append(
                 f"These runs lack their test, and are left out: {listed(f'({run})' for run in untested)}. Their "

@@ -64,7 +64,7 @@ def test_the_users_clip_is_kept_and_does_not_change_the_steps_of_the_model():
 @pytest.mark.parametrize(("clip", "warnings"), [(0.01, 0), (1e-4, 1)])
 def test_a_clip_too_small_for_the_server_to_make_up_for_gets_a_warning(clip, warnings):
     plan = quick(THIRTEEN, {"name": "svt", "clip": clip})
-    assert sum("clip" in each for each in segmentation_cautions(plan, hospitals(THIRTEEN))) == warnings
+    assert sum("clip" in str(each) for each in segmentation_cautions(plan, hospitals(THIRTEEN))) == warnings
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_a_secure_job_with_svt_keeps_the_pretrained_network_or_gets_a_warning(ag
     parsed = given_fields(FederatedJobSpec.model_validate(job_spec(sites, aggregation=aggregation)))
     plan = quick(THIRTEEN, {"name": "svt"}, aggregation=parsed["aggregation"])
     assert (plan.aggregation.is_secure, plan.model.network.name) == (True, network)
-    assert sum("FedAvgM" in each for each in segmentation_cautions(plan, sites)) == warnings
+    assert sum("FedAvgM" in str(each) for each in segmentation_cautions(plan, sites)) == warnings
 
 
 def test_a_site_that_trains_alone_takes_steps_of_their_own_size_that_fall_like_those_of_the_server():

@@ -105,7 +105,7 @@ def test_a_probe_gets_a_warning_once_its_noise_exceeds_its_signal(patients, is_w
 @pytest.mark.parametrize("data", [{}, {"testFraction": 0.2}, {"validationFraction": 0.2}])
 def test_a_job_that_scores_nobody_says_that_this_takes_test_patients(data):
     warnings = cautions({"model": {"auto": {}}, "data": data}, quick(*UNEQUAL, training=PRIVATE, data=data), None)
-    assert any("data.testFraction" in each for each in warnings) == (not data)
+    assert any("data.testFraction" in each.remedy for each in warnings) == (not data)
 
 
 @pytest.mark.parametrize(
@@ -133,4 +133,4 @@ def test_no_validation_and_other_weights_are_refused_where_they_cannot_work(give
 def test_a_job_is_warned_if_all_its_patients_have_trained_its_initial_model(before, now, is_warned):
     earlier = EarlierModel(quick(*UNEQUAL, training=PRIVATE, data=before))
     plan = quick(*UNEQUAL, training=PRIVATE, data=now | {"validationFraction": 0.2})
-    assert any("there may be none" in each for each in cautions({}, plan, earlier)) == is_warned
+    assert any("there may be none" in str(each) for each in cautions({}, plan, earlier)) == is_warned

@@ -80,7 +80,7 @@ def test_the_largest_picture_size_keeps_the_proportions_and_has_another_remedy()
     sites = large, site((2000, 1000), labels=[label("vessel", 2, 0.4, 0.1, 0, 0)])
     plan = plan_for(*sites)
     assert plan.training.picture_size == (2048, 1024)
-    assert ceiling_warning(plan, sites).endswith("set training.resize to false")
+    assert ceiling_warning(plan, sites).remedy.endswith("set training.resize to false")
 
 
 def test_the_patch_of_a_dynunet_follows_the_picture_size():
@@ -98,7 +98,7 @@ def test_a_picture_size_that_cannot_apply_is_refused(data, given):
 
 def test_a_given_picture_size_resizes_and_is_named_in_the_warning():
     plan = quick(SMALL_RETINA, training={"pictureSize": [125, 125]})
-    assert "0.80 for vessel; set a larger training.pictureSize" in ceiling_warning(plan, [SMALL_RETINA])
+    assert "0.80 for vessel; set a larger training.pictureSize" in str(ceiling_warning(plan, [SMALL_RETINA]))
 
 
 def test_a_large_label_beside_a_thin_one_keeps_its_context():
@@ -123,7 +123,7 @@ def test_the_plan_states_each_ceiling_and_warns_only_of_low_ones():
     gland = 0.92 - (0.92 - 0.7) * (choice.value[0] / 0.8 - 2) / 2
 
     assert choice.reason.endswith(f"a Dice of about {gland:.2f} for gland, 1.00 for liver against the original")
-    warning = ceiling_warning(quick(ABDOMEN), [ABDOMEN])
+    warning = str(ceiling_warning(quick(ABDOMEN), [ABDOMEN]))
     assert f"{gland:.2f} for gland; set a finer training.spacing" in warning
     assert "liver" not in warning
     assert ceiling_warning(plan_for(ABDOMEN), [ABDOMEN]) is None
@@ -164,4 +164,4 @@ def test_brats_at_full_size_gets_slices_and_a_ceiling_although_its_job_names_no_
     brats = site((140, 170, 140), format="brats2021", nonzero_fraction=0.37, labels=labels)
     plan = quick(brats)
     assert (plan.data.regions, plan.model.network.name, plan.training.patch[2]) == (None, "MobileNetUNet", 1)
-    assert "0.80 for core" in ceiling_warning(quick(brats, training={"spacing": [4, 4, 1]}), [brats])
+    assert "0.80 for core" in str(ceiling_warning(quick(brats, training={"spacing": [4, 4, 1]}), [brats]))

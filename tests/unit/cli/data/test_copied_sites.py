@@ -249,7 +249,7 @@ def test_a_job_that_cannot_use_the_declared_test_cases_runs_without_them_as_in_0
     job = configure_job(Request(tmp_path / "sites", (), overrides=[setting]).job(), print)
 
     assert set(job.plan().sites) == {"north", "south"}
-    assert any("own test cases are left out" in each for each in job.cautions())
+    assert any("own test cases are left out" in str(each) for each in job.cautions())
     with pytest.raises(InputError, match="externalSites"):
         splits_of_a_job(tmp_path / "asked", overrides=[setting])
 

@@ -19,7 +19,7 @@ from fedward_cli.local.request import Request
 from fedward_cli.observation.observe import History
 from fedward_cli.observation.outcome import Ending, result_of
 from fedward_cli.records import RESULT, ROUNDS, Problem, write_record
-from fedward_cli.records.findings import TEST_MISSING
+from fedward_cli.terminal.view import View
 from fedward_server.journal import Journal
 
 
@@ -43,7 +43,7 @@ def begun(out, job):
 def test_a_limit_of_the_job_is_not_exceeded(documents, tmp_path, setting, message):
     folder = begun(tmp_path / "out", load_job(documents.path, [setting]))
     with pytest.raises(InputError, match=message):
-        continue_run(folder, load_job(documents.path, [setting, "rounds.count=4"]), print)
+        continue_run(folder, load_job(documents.path, [setting, "rounds.count=4"]), View())
     assert folder.read_plan().rounds.count == 3
 
 
@@ -57,7 +57,7 @@ def test_the_scores_of_single_cases_move_with_the_earlier_results(documents, tmp
     folder.trainer("north").mkdir(parents=True)
     (folder.trainer("north") / "cases.csv").write_text("first")
 
-    continue_run(folder, load_job(documents.path, ["rounds.count=4"]), print)
+    continue_run(folder, load_job(documents.path, ["rounds.count=4"]), View())
 
     earlier = Folder(folder.out / "earlier/rounds-3")
     tables = {path.parent: path.read_text() for path in folder.out.rglob("cases.csv")}
@@ -76,7 +76,7 @@ def test_an_automatic_run_is_found_again_and_continues_with_its_choices(tmp_path
         assert found.resolve() == folder.out
 
     longer = configure_job(Request(None, ["north=north"], rounds=999).job_to_run(found), print, found)
-    continue_run(folder, longer, print)
+    continue_run(folder, longer, View())
 
     plan = begin(folder, longer).plan
     assert (plan.rounds.count, plan.training, plan.job) == (999, first.training, first.job)
@@ -118,7 +118,7 @@ def test_changed_data_begin_a_new_run_unless_their_test_is_missing(
     folder = begun(tmp_path / "runs/segmentation", configure_job(job, print))
     with reading_data(folder, folder.read_plan(), job.data_folders()):
         pass
-    problems = [Problem(reason="NotEvaluated", detail=TEST_MISSING)] if lacks_test else []
+    problems = [Problem(reason="NotEvaluated", test="missing")] if lacks_test else []
     write_record(folder.out / RESULT, runs.result(problems=problems))
 
     (tmp_path / "north/opt-out.txt").write_text(content)

@@ -20,4 +20,4 @@ def test_withheld_scores_of_a_sample_have_one_warning(tmp_path, of_sample, of_al
     history.take(pb.Observation(site_validation=validation))
     site = pb.SiteStatus(name="north", metrics={of_all: mean})
     history.take(pb.Observation(status=pb.JobStatus(best=pb.ModelRef(digest=b"best"), sites=[site])))
-    assert sum("north" in each for each in departures(history)) == warnings
+    assert sum("north" in each.detail for each in departures(history)) == warnings

@@ -167,7 +167,9 @@ def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
         ).cautions()
 
     assert cautions(1) == []
-    assert "even the ground truth reaches a Dice of only about 0.00 for liver, 0.00 for tumour" in cautions(8)[0]
+    assert (
+        "even the ground truth reaches a Dice of only about 0.00 for liver, 0.00 for tumour" in cautions(8)[0].message
+    )
 
 
 @pytest.mark.torch

@@ -86,7 +86,7 @@ def explicit_job(weights, *overrides):
 def test_a_local_job_is_asked_for_the_direction_of_an_unknown_metric(tmp_path):
     spec = {"model": {"network": {}}, "data": {"dataset": "data"}, "rounds": {"count": 2}}
     (warning,) = load_job(None, ["evaluation.metric=gap"], {"north": tmp_path}, spec=spec).cautions()
-    assert "evaluation.direction" in warning
+    assert "evaluation.direction" in warning.message
 
 
 def test_a_saved_job_states_what_it_inherits_because_a_hub_cannot_read_the_description(weights, tmp_path):
@@ -113,7 +113,9 @@ def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(wei
     begun = plan.model_copy(update={"data": data, "training": Training(patch=(224, 224), penalties=(0.1,))})
 
     assert job.resuming(BegunRun(begun)).plan() == begun != plan
-    assert job.cautions(begun)[0].startswith("training.normalization of image is nonzero, but model.initial has")
+    assert job.cautions(begun)[0].message.startswith(
+        "training.normalization of image is nonzero, but model.initial has"
+    )
 
 
 @pytest.fixture

@@ -104,5 +104,5 @@ def test_a_program_stops_if_a_missing_class_folder_shifts_the_others(tmp_path, s
     plan = Request(tmp_path / "train.py", folders).job().plan()
     shared = {site: survey(folder, any_task=True).statistics for site, folder in folders.items()}
     at_hub = compare_numberings(plan, {site: Numbering.of_statistics(each) for site, each in shared.items()})
-    assert [each.code for each in at_hub if each.is_fatal] == codes
+    assert [each.code for each in at_hub if each.severity == "error"] == codes
     assert outcome(tmp_path, "classes = ['flat', 'round', 'tall']") == ([], [])

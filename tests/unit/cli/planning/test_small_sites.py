@@ -95,7 +95,7 @@ def test_a_site_that_cannot_train_stops_only_a_job_whose_quorum_needs_it(root):
     with pytest.raises(InputError, match=r"quorum of 2, because west \(lacks 1 patient\)"):
         configure_job(job_at(*unfitted), print).check_local()
     job = configure_job(job_at(*unfitted, "rounds.quorum=1"), print).check_local()
-    assert job.cautions()[0].startswith("west (lacks 1 patient) cannot train")
+    assert job.cautions()[0].message.startswith("west (lacks 1 patient) cannot train")
 
 
 @pytest.mark.parametrize(

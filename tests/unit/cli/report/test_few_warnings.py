@@ -14,16 +14,16 @@ from fedward_cli.data.text import check_text
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.class_findings import across_sites
-from fedward_cli.jobs.findings import in_full, with_details
+from fedward_cli.jobs.findings import with_details
 from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.data_review import review_findings
 from fedward_cli.local.request import Request
 from fedward_cli.records import WARNINGS, Mean, Problem, Score, Warnings, read_result, write_record
-from fedward_cli.records.findings import TEST_EMPTY
 from fedward_cli.report import write_report
 from fedward_cli.report.paired.scores import PairedScores, Trained
+from fedward_cli.terminal.view import Lines, View
 from fedward_imaging.survey import survey
-from fedward_protocol.findings import Finding, SiteFinding
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Data
 
 
@@ -69,7 +69,7 @@ def reviewed(folder, south, *overrides):
     sites = [f"{name}={site(folder / name, grade=own)}" for name, own in (("north", "ab" * 10), ("south", south))]
     job = configure_job(Request(None, sites, targets=["grade"], overrides=overrides).job(), print)
     said = []
-    review_findings(folder, job, job.plan(), job.site_data, said.append)
+    review_findings(folder, job, job.plan(), job.site_data, Lines(said.append))
     return said, shown(folder, runs.result())
 
 
@@ -108,7 +108,7 @@ def classifier(folder, *overrides):
 def test_making_up_a_test_keeps_the_warnings_about_the_data_that_have_trained_the_model(tmp_path):
     write_record(tmp_path / WARNINGS, Warnings(warnings=empty_masks("north", "south")))
     repaired = classifier(tmp_path)
-    review_findings(tmp_path, repaired, repaired.plan(), repaired.site_data, print, only={"south"})
+    review_findings(tmp_path, repaired, repaired.plan(), repaired.site_data, View(), only={"south"})
     stored = Warnings.model_validate_json((tmp_path / WARNINGS).read_text())
     assert [each.sites for each in stored.warnings if each.code == "LabelMapEmpty"] == [("north",)]
     assert list(stored.classes) == ["south"]
@@ -117,7 +117,7 @@ def test_making_up_a_test_keeps_the_warnings_about_the_data_that_have_trained_th
 @pytest.mark.parametrize(("rounds", "effort", "warns"), [(2, "quick", True), (3, "quick", False), (2, "full", False)])
 def test_a_warning_says_when_few_rounds_change_a_classifiers_method(tmp_path, rounds, effort, warns):
     job = classifier(tmp_path, f"rounds.count={rounds}", f"model.auto.effort={effort}")
-    assert any("is fine-tuned" in each for each in job.cautions()) == warns
+    assert any("is fine-tuned" in str(each) for each in job.cautions()) == warns
 
 
 def test_withheld_scores_are_predicted_only_before_the_run(tmp_path):
@@ -127,7 +127,7 @@ def test_withheld_scores_are_predicted_only_before_the_run(tmp_path):
     job = replace(job, policies=job.policies | {"north": north.model_copy(update={"spec": strict})})
     job = configure_job(job, print)
     (warning,) = set(job.cautions()) - set(job.cautions(has_run=True))
-    assert re.search(r"north \(.*\) will probably withhold the validation scores", warning)
+    assert re.search(r"north \(.*\) will probably withhold the validation scores", warning.message)
 
 
 def trained(folder, *names):
@@ -154,7 +154,7 @@ def test_a_comparison_has_each_cause_once_and_names_no_pool(tmp_path, checked_by
 
 
 def test_a_comparison_only_refers_to_a_data_warning_that_it_has_printed(tmp_path):
-    printed = list(in_full([SiteFinding(each) for each in empty_masks("north", "south")]))
+    printed = empty_masks("north", "south")
 
     *others, reminder = warnings_of_runs([trained(tmp_path / "federated", "north", "south")], printed=printed)
 
@@ -185,7 +185,7 @@ def test_a_variant_that_learnt_nothing_is_not_hidden_behind_a_milder_warning(tmp
 
 
 def test_a_comparison_does_not_blame_the_program_for_a_missing_test(tmp_path):
-    missing = Problem(reason="NotEvaluated", detail="the test leaves out east: no result arrived before the job ended")
+    missing = Problem(reason="NotEvaluated", detail="the test leaves out east", test="missing")
     result = runs.result(problems=(missing,))
     (warning,) = PairedScores([Trained(runs.write(tmp_path, result), result, "federated")], "federated").warnings
     assert warning.endswith("to run the missing test.")
@@ -193,7 +193,7 @@ def test_a_comparison_does_not_blame_the_program_for_a_missing_test(tmp_path):
 
 @pytest.mark.parametrize(("in_second_fold", "warns"), [(("north", "south"), False), (("north",), True)])
 def test_a_site_that_another_fold_tests_is_not_called_left_out(tmp_path, in_second_fold, warns):
-    left_out = Problem.of("NotEvaluated", f"the test leaves out south: {TEST_EMPTY}")
+    left_out = Problem(reason="NotEvaluated", detail="the test leaves out south", test="empty")
     folds = []
     for number, tested in enumerate([("north",), in_second_fold], 1):
         scores = [Score(split="test", site=site, metric="dice", value=0.8) for site in ("", *tested)]

@@ -10,7 +10,6 @@ from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli import api
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.findings import in_full
 from fedward_cli.local.insight import wrong_labels_learnt
 from fedward_cli.local.outdated import outdated_sites, reading_data
 from fedward_cli.records import (
@@ -31,7 +30,7 @@ from fedward_cli.report.content import Report
 from fedward_cli.runs import Run
 from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.summary import problems
-from fedward_protocol.findings import Finding, SiteFinding
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Evaluation
 from fedward_protocol.scores.overall import direction_warning
 
@@ -92,7 +91,7 @@ def test_a_poor_model_gets_one_warning_and_the_result_has_the_code_of_each_sympt
 def test_a_remedy_has_its_own_field_and_stays_in_the_released_detail(tmp_path):
     warning = direction_warning(Evaluation(metric="loss", direction="maximize"), None)
 
-    found = shown(tmp_path, runs.result(problems=(Problem.of("WrongDirection", warning),)))["WrongDirection"]
+    found = shown(tmp_path, runs.result(problems=(Problem.of(warning),)))["WrongDirection"]
 
     assert found.remedy == "Set evaluation.direction to minimize."
     assert "minimize" not in found.message
@@ -276,7 +275,7 @@ def test_only_known_harmless_notes_are_left_to_the_report(tmp_path, code, needs_
 def test_an_earlier_warning_is_repeated_only_if_it_undermines_the_scores(tmp_path, code, earlier_site, is_repeated):
     warning = Finding(code=code, sites=("north",), message="some odd cases")
     write_record(tmp_path / WARNINGS, Warnings(warnings=(warning,)))
-    printed = list(in_full([SiteFinding(warning.model_copy(update={"sites": (earlier_site,)}))]))
+    printed = [warning.changed(sites=(earlier_site,))]
 
     (line,) = problems(Report.of(Run(tmp_path, runs.result())), printed)
 
@@ -311,3 +310,14 @@ def test_a_shortened_table_of_sites_keeps_the_worst_one(tmp_path):
     poor = runs.site_results(("zurich",), 6, metrics={"dice": Mean(sum=3, count=6)})
     lines = achievements(runs.result(sites=(*good, *poor), metric="dice"), tmp_path)
     assert any(line.startswith("zurich") and "0.500" in line for line in lines)
+
+
+def test_a_printed_warning_does_not_stand_for_another_with_its_code(tmp_path):
+    printed = Finding(code="Continued", message="the schedule is old", remedy="start a new run")
+    other = Finding(code="Continued", message="the test was scored before", remedy="report both")
+    result = runs.result(problems=[Problem.of(printed), Problem.of(other)])
+
+    shown, reminder = problems(Report.of(Run(tmp_path, result)), [printed])
+
+    assert "Report both." in shown
+    assert "1 earlier warning" in reminder

@@ -121,7 +121,7 @@ def test_a_ct_gets_a_warning_only_for_damage_that_reaches_the_crop(tmp_path, par
     whole = read_lesion(case, ["image"])
     warnings = unlike_training(whole.image, None, PLAN, crop_of_lesion(whole))
 
-    assert all(words in warning for words, warning in zip(expected, warnings, strict=True))
+    assert all(words in warning.message for words, warning in zip(expected, warnings, strict=True))
     found = read_window(case, PLAN)
     assert (found and found[1]) == (warnings if is_streamed else None)
 

@@ -187,7 +187,7 @@ def test_a_linear_head_that_nobody_can_validate_gets_the_middle_penalty():
 
 def test_a_test_that_nobody_may_report_is_the_first_warning():
     _, outlook = plan_at_hub([with_tumours(8)] * 2, [5, 5], data={"testFraction": 0.2})
-    assert "without a test result" in outlook.warnings()[0].statement
+    assert "without a test result" in outlook.warnings()[0].message
     assert "evaluation.externalSites" in outlook.warnings()[0].remedy
 
 

@@ -71,8 +71,8 @@ async def test_a_score_that_a_site_of_0_9_withholds_has_no_overall_figure(site):
     }
 
     assert set(overall(**sites)) == {"dice", "hd95"}
-    texts = gaps(site.plan, {"test": sites, "external": {}, "validation": {}}, ["tumour"])
-    (explanation,) = [text for text in texts if "false_lesions" in text]
+    found = gaps(site.plan, {"test": sites, "external": {}, "validation": {}}, ["tumour"])
+    (explanation,) = [each.detail for each in found if "false_lesions" in each.detail]
     assert "south" in explanation
 
 
