@@ -55,7 +55,7 @@ def draw_scores(paired: PairedScores, tables: SplitTables) -> str:
     blocks = [tables.scores]
     if secondary := [each.secondary for each in tables.scores if each.secondary]:
         blocks.append(secondary)
-    if len(tables.decisions.rows) == len(tables.scores):  # several classes would fill pages
+    if all(len(each.decisions) == 2 for each in tables.scores):  # more than two classes would fill pages
         blocks += zip(*(each.decisions for each in tables.scores), strict=True)
     columns = 2 if any(each.difference is not None for each in tables.scores) else 1
     lines = max(2, *(len(textwrap.wrap(each.title, _TITLE_WIDTH)) for each in tables.scores))

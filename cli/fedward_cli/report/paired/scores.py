@@ -94,7 +94,7 @@ class PairedScores:
         self._common = self._common_cases()
         self.metric = self._metric()
         self._values = self._covered_values()
-        self._decisions = right_decisions(self._cases_in_runs())
+        self._decisions = right_decisions(self._cases_in_runs(), self.runs[0].result) if self.runs else {}
         self.shown = tuple(self._scores())
         self.scores = tuple(each for each in self.shown if each.metric == self.metric)
         self.healthy = tuple(each for each in self.shown if each.metric != self.metric)
@@ -297,7 +297,7 @@ class PairedScores:
                 split=split,
                 site=site,
                 metric=metric,
-                label=label and runs[0].result.label_name(label),
+                label=label,
                 value=fmean(own.seeds),
                 value_low=own.estimate.low,
                 value_high=own.estimate.high,

@@ -247,8 +247,8 @@ def test_a_region_that_a_site_does_not_draw_has_no_false_alarms(tmp_path):
     assert (row.value, row.secondary) == (0.5, None)
 
 
-def classifiers(folder, counts, threshold=None, **fields):
-    target = {"name": "kind", "classes": ["round", "oval", "square"][: len(counts)]}
+def classifiers(folder, counts, threshold=None, classes=("round", "oval", "square"), **fields):
+    target = {"name": "kind", "classes": classes[: len(counts)]}
     plan = plan_of(["north"], [target], data={"dataset": "scans", "targets": [target]})
     keys = [each.key for each in scored_classes(plan.data.targets)]
     rule = Classification(targets=[target | {"threshold": threshold}], labels={key: key for key in keys})
@@ -300,6 +300,14 @@ def test_classifiers_are_paired_in_the_sensitivity_and_specificity_of_each_class
         student = stats.ttest_rel(*right).confidence_interval()
         extensions = (student.low - float(row["low"]), float(row["high"]) - student.high)
         assert min(extensions) == pytest.approx(0, abs=1e-3)
+
+
+def test_two_classes_of_which_neither_is_positive_get_a_sensitivity_each(tmp_path):
+    paired, drawn = classifiers(tmp_path, (30, 19), 0.6, classes=("oval", "round"))
+    labels, probabilities = drawn[1]
+    recalls = recall_score(labels, probabilities >= 0.6, average=None)
+    found = {(each.metric, each.label): each.value for each in paired.scores[1].decisions}
+    assert found == pytest.approx({("sensitivity", "oval"): recalls[0], ("sensitivity", "round"): recalls[1]})
 
 
 def test_the_terminal_and_the_figure_show_the_paired_sensitivity_and_specificity(tmp_path):
