@@ -171,6 +171,7 @@ class Federation:
         self.set_aside_cases = 0
         self.traits: tuple[str, ...] = ()
         self.test_cases: int | None = None
+        self._patient_counts: dict[str, Any] = {}  # of a built-in task, by split
         self._used_patients: set[str] = set()  # for training or validation
         self._test_patients: set[str] = set()
         self._cohort_names: dict[str, str] = {}  # of patients, by the program's names
@@ -291,7 +292,14 @@ class Federation:
             "traits": self.traits,
         }
         processes = int(os.environ.get("WORLD_SIZE", "1"))
-        self._send(connected={"cases": cases, "is_main": self._is_main, "processes": processes})
+        self._send(
+            connected={
+                "cases": cases,
+                "patients": self._patient_counts,
+                "is_main": self._is_main,
+                "processes": processes,
+            }
+        )
 
     def _send(self, **message: Any) -> None:
         self._socket.sendall(json.dumps(message).encode() + b"\n")

@@ -78,7 +78,7 @@ class EvaluationLimits(Frozen):
         max_length=16,
         exclude_if=lambda value: value is None,
         description="Columns of the dataset's tables, such as sex, by which a job's evaluation.subgroups may divide "
-        "the test scores; none if left out",
+        "the test scores and the numbers of patients; none if left out",
     )
 
 

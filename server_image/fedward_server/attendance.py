@@ -7,6 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from functools import partial
 
+from fedward_protocol.datasets.patient_counts import read_counts
 from fedward_protocol.datasets.traits import GATEWAY_TRAITS, Trait, known_traits
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, peer_issued_at, to_message
@@ -173,20 +174,23 @@ class Attendance:
 def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined | None:
     check_not_dismissed(hello.site, state)
     check_job(hello.job, state)
+    site = state.sites[hello.site]
+    # A gateway sends only the counts of the job's start, and none once they have changed.
+    patients = read_counts(hello.patients, state.plan) or (site.cases.patients if site.cases else {})
     cases = events.Cases(
         training=hello.training_cases,
         validation=hello.validation_cases,
         skipped=hello.skipped_cases,
         set_aside=hello.set_aside_cases,
         traits=known_traits(hello.traits),
+        patients=patients,
     )
-    site = state.sites[hello.site]
     has_counts = any((cases.training, cases.validation, cases.skipped, cases.set_aside))
     has_read_data = has_counts or bool(set(cases.traits) - GATEWAY_TRAITS - {Trait.NO_FINDINGS})
     if site.cases is not None and not has_read_data:
         # A trainer that connects only to report its failure has counted nothing.
         traits = known_traits({*site.cases.traits, *cases.traits})
-        cases = site.cases.model_copy(update={"traits": traits})
+        cases = site.cases.model_copy(update={"traits": traits, "patients": patients})
     if site.cases == cases and site.failure is None:
         return None
     return events.SiteJoined(at=now, site=hello.site, cases=cases, software=hello.software[:_MAX_TEXT_LENGTH])

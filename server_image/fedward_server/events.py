@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
+from fedward_protocol.datasets.patient_counts import CountsBySplit
 from fedward_protocol.members import Members
 from fedward_protocol.reasons import Reason
 
@@ -86,6 +87,7 @@ class Cases(Record):
     skipped: int
     set_aside: int = Field(0, exclude_if=lambda value: not value)
     traits: tuple[str, ...] = Field((), exclude_if=lambda value: not value)
+    patients: CountsBySplit = Field(default={}, exclude_if=lambda value: not value)
 
 
 class Measure(Record):

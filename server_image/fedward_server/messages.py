@@ -10,6 +10,7 @@ from typing import cast
 from google.protobuf.message import DecodeError
 
 from fedward_protocol import secure_aggregation as secagg
+from fedward_protocol.datasets.patient_counts import count_messages
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, Plan, is_metric_name
 from fedward_protocol.privacy.required_filters import FILTERS_ADDED, added_filter_warning
@@ -454,6 +455,8 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         status.skipped_cases = site.cases.skipped
         status.set_aside_cases = site.cases.set_aside
         status.traits.extend(site.cases.traits)
+        if state.is_over:  # only the report needs them, and a status is sent often
+            status.MergeFrom(pb.SiteStatus(patients=count_messages(site.cases.patients)))
     if verdict := state.shown_verdict(name):
         status.label_check.CopyFrom(
             pb.LabelVerdict(

@@ -3,9 +3,11 @@
 import csv
 import hashlib
 import shutil
+from collections import Counter
 from types import SimpleNamespace
 
 import numpy as np
+import pandas as pd
 import pytest
 from hack.dicom_files import write_series
 from PIL import Image
@@ -115,6 +117,18 @@ def test_the_scores_of_a_subgroup_are_those_of_its_rows_in_the_table_of_cases(st
         )
         assert {row["subgroup_shape"] for row in rows} == {shape}
         assert (auc.value, auc.cases) == (pytest.approx(roc_auc_score(labels, probabilities)), len(rows))
+
+
+def test_the_table_of_patients_adds_up_to_each_sites_labels(study):
+    counted = Counter()
+    with (study.out / "tables/patients.csv").open(encoding="utf-8-sig", newline="") as file:
+        for row in csv.DictReader(file):
+            counted[row["site"], row["kind"], row["value"]] += int(row["patients"])
+    for site in ("north", "south", "west"):
+        table = pd.read_csv(study.folder / site / "labels.csv", sep=";")
+        classes = {**table.Diagnosis.value_counts(), **table.Shape.value_counts()}
+        assert counted[site, "all", ""] == table.Patient.nunique()
+        assert {name: counted[site, "class", name] for name in classes} == classes
 
 
 def test_report_and_card_say_which_class_is_positive_and_compare_with_training_alone(study):

@@ -46,12 +46,14 @@ from fedward_cli.records.class_orders import with_given_orders
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.overall_figures import has_overall_figure
+from fedward_cli.records.patients import named_counts
 from fedward_cli.records.rounds import pooled_aucs
 from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.scores import with_clinical_scores_last
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.classifier import has_exact_head
+from fedward_protocol.datasets.patient_counts import read_counts
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
@@ -296,6 +298,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         patient_loss=losses.of_patients(plan, status.training_cases if ending.state != "Running" else 0, image),
         update_loss=losses.of_updates(releases),
         unsuitable_scans=dict(sorted(test.summaries.unsuitable_scans.items())),
+        patients=named_counts(read_counts(status.patients, plan), plan),
     )
 
 

@@ -10,6 +10,7 @@ from pydantic import Field
 from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.records.files import Amount, AttemptNumber, Count, Duration, Moment, Number, Value
 from fedward_cli.records.metrics import Metrics
+from fedward_cli.records.patients import PatientCount
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, SubgroupScore
 from fedward_protocol.classifier import show_choice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
@@ -103,6 +104,8 @@ class SiteResult(Record):
     """Whether an external site is a part of the training sites' collection. Only a local run records it."""
     unsuitable_scans: dict[str, Count] = Field(default={}, exclude_if=lambda value: not value)
     """By cause, the least number of an external site's patients whose scans may not suit the model."""
+    patients: tuple[PatientCount, ...] = Field((), exclude_if=lambda value: not value)
+    """The numbers of patients by split, class and subgroup that the site has released."""
 
     @property
     def may_withhold(self) -> bool:

@@ -12,6 +12,7 @@ from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.paired.tables import SplitTables, baseline_tables
+from fedward_cli.report.patients import PatientTables, patient_tables
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.score_caveats import limits
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
@@ -67,6 +68,10 @@ class Report:
     @cached_property
     def study(self) -> StudySection:
         return study_section(self.sized_result, self.board, self.settings)
+
+    @cached_property
+    def patients(self) -> PatientTables | None:
+        return patient_tables(self.run, self.board)
 
     @cached_property
     def classes(self) -> SiteClasses | None:

@@ -30,7 +30,7 @@ def write_tables(report: Report) -> None:
     folder = run.folder / TABLES
     folder.mkdir(exist_ok=True)
     write_csv(folder / "scores.csv", (*Score.model_fields, "alone"), _scores(result, report.board))
-    fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans")]
+    fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans", "patients")]
     # Released columns keep their places, so these come last, in the order in which they were added.
     added = ["traits", "validation_fold", "test_overlap", "is_held_out_set"]
     fields = [name for name in fields if name not in added] + added
@@ -61,9 +61,14 @@ def write_tables(report: Report) -> None:
 
 def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]]) -> None:
     """Write a table. Text that a spreadsheet would run or convert gets a leading apostrophe; None is left empty."""
+    write_file(path, csv_content(header, rows))
+
+
+def csv_content(header: Iterable[str], rows: Iterable[Iterable[object]]) -> bytes:
+    """Return the bytes that `write_csv` writes."""
     content = csv_text([header, *(map(_cell, row) for row in rows)])
     # Excel reads UTF-8 only after a byte order mark.
-    write_file(path, content.encode("utf-8" if content.isascii() else "utf-8-sig"))
+    return content.encode("utf-8" if content.isascii() else "utf-8-sig")
 
 
 def write_scores_by_run(path: Path, runs: Mapping[str, Sequence[Score]]) -> None:

@@ -19,7 +19,7 @@ _OF_EVERY_STUDY = (
     "Intended use and users, and the clinical setting.",
     "Each hospital's inclusion criteria, the study period, and whether the data were collected prospectively.",
     "Patients who were excluded before the job or who opted out, with reasons. Only the hospitals have these records.",
-    "Demographic and clinical characteristics of the patients in each split.",
+    "Demographic and clinical characteristics of the patients in each split, beyond the job's subgroups.",
     "Scanners, protocols and de-identification.",
     "The reference standard: annotators, annotation protocol, blinding and inter-reader agreement.",
     "The justification of the sample size.",
@@ -51,7 +51,7 @@ class StudySection:
 
 
 @dataclass(frozen=True, slots=True)
-class _Group:
+class SplitSize:
     """The numbers of cases, patients and positive cases in one split, at one site or at all sites together.
 
     A number that is not known is None.
@@ -102,7 +102,8 @@ def study_section(result: Result, board: list[SplitScores], settings: Mapping[st
     )
 
 
-def _flow(result: Result, board: list[SplitScores]) -> Table:
+def split_sizes(result: Result, board: list[SplitScores]) -> dict[str, dict[str, SplitSize]]:
+    """Return the size of each site's part, for "training" and for each split of the scores that has any site."""
     scored = {each.split: each for each in board}
     trained = [site for site in result.sites if not site.is_external]
     counted = [site for site in trained if result.rounds_planned and not is_left_out(site, result)]
@@ -115,8 +116,17 @@ def _flow(result: Result, board: list[SplitScores]) -> Table:
     for split, sites in members.items():
         scores = scored.get(split)
         present = [site for site in sites if not is_left_out(site, result) or (scores and site.name in scores.sites)]
-        columns[split_term(split, result)] = {site.name: _held_out(site, scores, split) for site in present}
-    columns = {name: groups for name, groups in columns.items() if groups}
+        columns[split] = {site.name: _held_out(site, scores, split) for site in present}
+    return {name: groups for name, groups in columns.items() if groups}
+
+
+def column_name(split: str, result: Result) -> str:
+    """Return what a reader calls a key of `split_sizes`."""
+    return split_term("external", result) if split == "external" else split
+
+
+def _flow(result: Result, board: list[SplitScores]) -> Table:
+    columns = {column_name(split, result): sizes for split, sizes in split_sizes(result, board).items()}
     rows = [
         [site.name, _unusable(site.skipped_cases), *(str(each.get(site.name, UNKNOWN)) for each in columns.values())]
         for site in result.sites
@@ -170,15 +180,15 @@ def _counts_patients(site: SiteResult, result: Result) -> bool:
     return is_private and result.task is not None and result.task.counts_private_patients
 
 
-def _training(site: SiteResult, result: Result) -> _Group:
+def _training(site: SiteResult, result: Result) -> SplitSize:
     count = site.training_cases or None
-    return _Group(patients=count) if _counts_patients(site, result) else _Group(cases=count)
+    return SplitSize(patients=count) if _counts_patients(site, result) else SplitSize(cases=count)
 
 
-def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> _Group:
+def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> SplitSize:
     stated = site.validation_cases if split == "validation" else 0
     if scores is None:
-        return _Group(cases=stated or None)
+        return SplitSize(cases=stated or None)
     own = [score for metric in scores.metrics if (score := scores.get(site.name, metric))]
     cases = max((score.cases or 0 for score in own), default=0)
     # Sensitivity and specificity count only some of the patients, and so does a mean that leaves out cases.
@@ -189,21 +199,21 @@ def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> _Gr
         cases, patients = cases or patients, 0
     has_noise = any(score.has_noise for score in own)
     if has_noise and matrix and len(matrix.sides) < 2:
-        return _Group(has_noise=True)
+        return SplitSize(has_noise=True)
     if any(score.case_noun == "patient" for score in own):
         # The scores show no number of scans, and a test has no other source for it.
         patients = cases or max(score.patients or 0 for score in own)
-        return _Group(None, patients or None, matrix.positives if matrix else None, has_noise)
-    return _Group(max(cases, stated) or None, patients or None, matrix.positives if matrix else None, has_noise)
+        return SplitSize(None, patients or None, matrix.positives if matrix else None, has_noise)
+    return SplitSize(max(cases, stated) or None, patients or None, matrix.positives if matrix else None, has_noise)
 
 
-def _total(groups: Sequence[_Group]) -> str:
+def _total(groups: Sequence[SplitSize]) -> str:
     known = [group for group in groups if group.cases or group.patients]
 
     def total(counts: list[int | None]) -> int | None:
         return None if None in counts else sum(filter(None, counts))
 
-    summed = _Group(
+    summed = SplitSize(
         total([group.cases for group in known]),
         total([group.patients for group in known]),
         total([group.positives for group in known]),
@@ -232,6 +242,6 @@ def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
         yield f"The validation cases are one fold of a cross-validation (validationFold): {', '.join(folds)}."
     if any(split.split != "validation" for split in board):
         yield "Only test cases that have a score are counted."
-    if result.rounds_planned and result.roc:
+    if result.rounds_planned and result.roc and not any(site.patients for site in result.sites):
         yield "Sites do not report the class distribution of their training cases."
     yield "Earlier exclusions and opt-outs are not shown, because only the hospitals have these records."

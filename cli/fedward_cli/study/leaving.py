@@ -87,6 +87,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     held_out = ", validation" if allowance.has_exact_scores else ""
     counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
     yield Leaving(f"Numbers of training{held_out}, unreadable and excluded cases", "at each connection", groups, counts)
+    yield from _patient_counts(account, groups)
     yield from _traits(account)
     if allowance.has_crash_place:
         yield Leaving(
@@ -237,6 +238,18 @@ def _no_findings(account: Account) -> Iterator[Leaving]:
         what = "If a hospital has no findings: your number of training cases, for that hospital's weight"
         protection = "masked; that hospital and the hub learn at most the totals of those with and without findings"
         yield Leaving(what, "in each round", protection, ("summed_by",))
+
+
+def _patient_counts(account: Account, groups: str) -> Iterator[Leaving]:
+    allowance = account.allowance
+    if not allowance.counted:
+        return
+    whom = "held-out patients" if allowance.is_masked else "patients"
+    classes = "class" if account.plan.data.has_classes else "whether they have a finding"
+    columns = "".join(f', by "{each.name}"' for each in allowance.counted if not each.is_class)
+    protection = f"{groups}; a count can show that all your patients have one diagnosis"
+    what = f"Numbers of {whom} by split, by {classes}{columns}"
+    yield Leaving(what, "at each connection", protection, ("patients",))
 
 
 def _unsuitable_scans(account: Account, groups: str) -> Leaving:

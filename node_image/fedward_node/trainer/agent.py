@@ -43,6 +43,7 @@ from fedward_node.trainer.task_runner import TaskRunner
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING, Throughput
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.datasets.patient_counts import count_messages
 from fedward_protocol.files import refusing_when_full, sync_file
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
@@ -168,7 +169,9 @@ class Agent:
             if _leaves_job(refused):
                 await self._connect_to_leave(refused)
             raise
-        _log.info("the training program is ready", extra=asdict(cases))
+        logged = asdict(cases)
+        del logged["patients"]  # a log is no place for diagnoses
+        _log.info("the training program is ready", extra=logged)
         # The hub refuses more samples than were announced. With secure aggregation it does not see their number.
         self._max_samples = 0 if self._plan.aggregation.is_secure else cases.training
         planned_epsilon = None
@@ -247,6 +250,7 @@ class Agent:
             skipped_cases=cases.skipped,
             set_aside_cases=cases.set_aside,
             traits=cases.traits,
+            patients=count_messages(cases.patients),
             planned_epsilon=planned_epsilon,
             plan=self._plan.canonical(),
             packs=True,

@@ -26,9 +26,11 @@ from fedward.sockets import socket_root
 from fedward_node.trainer.gpu import require_allocated_gpus
 from fedward_node.trainer.launch import EndedError, command, program_environment
 from fedward_node.trainer.watchdog import Watchdog, least_silence_s
+from fedward_protocol.datasets.patient_counts import CountsBySplit, PatientCounts
 from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import Encoding, Plan, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 
 MOST_CRASHES = 3
 """After this many crashes in one task, the trainer asks for a fresh pod, or the site leaves the job."""
@@ -55,6 +57,7 @@ class Cases:
     skipped: int
     set_aside: int = 0
     traits: Sequence[str] = ()
+    patients: CountsBySplit = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,7 +283,8 @@ class ProgramProcess:
         while not self._connected or len(self._connected) < self._connected[0]["processes"]:
             await self._next()
         main = next(process for process in self._connected if process["is_main"])
-        return Cases(**main["cases"])
+        patients = {Split(split): PatientCounts(**counts) for split, counts in main["patients"].items()}
+        return Cases(**main["cases"], patients=patients)
 
     async def _launch(self) -> None:
         # This writes the program's files. It comes first, so that a full disk leaves no socket behind.

@@ -14,10 +14,7 @@ from fedward_operator.api.policy import Dataset, SitePolicySpec
 from fedward_operator.api.policy_status import MOST_EARLIER_STATISTICS, InspectedDataset, LastStatistics, SharedDataset
 from fedward_operator.api.site import PublishedDataset
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
-from fedward_protocol.datasets.small_groups import is_small_group
-
-FEWEST_CHANGES = 5
-"""Shared statistics are renewed once the number of patients differs by this many, or by `minCases` if that is more."""
+from fedward_protocol.datasets.small_groups import FEWEST_CHANGES, is_small_group
 
 
 def volume_digest(dataset: Dataset) -> str:

@@ -5,6 +5,9 @@ This threshold on each released number prevents accidents. Comparing releases ca
 
 from __future__ import annotations
 
+FEWEST_CHANGES = 5
+"""Counts of a whole dataset are renewed once its patients differ by this many, or by `minCases` if that is more."""
+
 
 def is_small_group(size: int, min_cases: int, *, others: int = 0) -> bool:
     """Return whether a number describes too few patients to leave the site.

@@ -1254,6 +1254,27 @@ Global___SiteMessage: _TypeAlias = SiteMessage  # noqa: Y015
 class Hello(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class PatientsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___PatientCounts: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___PatientCounts | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     JOB_FIELD_NUMBER: _builtins.int
     SITE_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
@@ -1267,6 +1288,7 @@ class Hello(_message.Message):
     PLANNED_EPSILON_FIELD_NUMBER: _builtins.int
     PACKS_FIELD_NUMBER: _builtins.int
     IS_PREPARING_FIELD_NUMBER: _builtins.int
+    PATIENTS_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     software: _builtins.str
     training_cases: _builtins.int
@@ -1292,6 +1314,10 @@ class Hello(_message.Message):
     def traits(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of the dataset: codes of fedward_protocol.datasets.traits"""
 
+    @_builtins.property
+    def patients(self) -> _containers.MessageMap[_builtins.str, Global___PatientCounts]:
+        """of a built-in task, by split"""
+
     def __init__(
         self,
         *,
@@ -1308,14 +1334,86 @@ class Hello(_message.Message):
         planned_epsilon: _builtins.float = ...,
         packs: _builtins.bool = ...,
         is_preparing: _builtins.bool = ...,
+        patients: _abc.Mapping[_builtins.str, Global___PatientCounts] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "versions", b"versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_preparing", b"is_preparing", "job", b"job", "packs", b"packs", "plan", b"plan", "planned_epsilon", b"planned_epsilon", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_preparing", b"is_preparing", "job", b"job", "packs", b"packs", "patients", b"patients", "plan", b"plan", "planned_epsilon", b"planned_epsilon", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Hello: _TypeAlias = Hello  # noqa: Y015
+
+@_typing.final
+class PatientCounts(_message.Message):
+    """The patients of one split; fedward_protocol.datasets.patient_counts describes the fields."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ByRowEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class UnscoredEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PATIENTS_FIELD_NUMBER: _builtins.int
+    BY_ROW_FIELD_NUMBER: _builtins.int
+    UNSCORED_FIELD_NUMBER: _builtins.int
+    patients: _builtins.int
+    @_builtins.property
+    def by_row(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]: ...
+    @_builtins.property
+    def unscored(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """from the trainer to its gateway, which does not pass it on"""
+
+    def __init__(
+        self,
+        *,
+        patients: _builtins.int = ...,
+        by_row: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        unscored: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by_row", b"by_row", "patients", b"patients", "unscored", b"unscored"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PatientCounts: _TypeAlias = PatientCounts  # noqa: Y015
 
 @_typing.final
 class Heartbeat(_message.Message):
@@ -2968,6 +3066,27 @@ class SiteStatus(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class PatientsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___PatientCounts: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___PatientCounts | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAME_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     ROUND_FIELD_NUMBER: _builtins.int
@@ -2988,6 +3107,7 @@ class SiteStatus(_message.Message):
     TRAITS_FIELD_NUMBER: _builtins.int
     CRASH_FIELD_NUMBER: _builtins.int
     UPDATE_VERDICTS_FIELD_NUMBER: _builtins.int
+    PATIENTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     """Absent, Attending, Training, Submitted, Lost, Failed"""
@@ -3025,6 +3145,10 @@ class SiteStatus(_message.Message):
     def update_verdicts(self) -> _containers.RepeatedCompositeFieldContainer[Global___UpdateVerdict]:
         """the gravest first"""
 
+    @_builtins.property
+    def patients(self) -> _containers.MessageMap[_builtins.str, Global___PatientCounts]:
+        """as in its Hello; only once the job has ended"""
+
     def __init__(
         self,
         *,
@@ -3048,10 +3172,11 @@ class SiteStatus(_message.Message):
         traits: _abc.Iterable[_builtins.str] | None = ...,
         crash: _builtins.str = ...,
         update_verdicts: _abc.Iterable[Global___UpdateVerdict] | None = ...,
+        patients: _abc.Mapping[_builtins.str, Global___PatientCounts] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "crash", b"crash", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "update_verdicts", b"update_verdicts", "validation_cases", b"validation_cases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "crash", b"crash", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "patients", b"patients", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "traits", b"traits", "update_verdicts", b"update_verdicts", "validation_cases", b"validation_cases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015

@@ -354,7 +354,7 @@ spec:
                             subgroups:
                               type: array
                               description: Columns of the dataset's tables, such as sex, by which a job's evaluation.subgroups
-                                may divide the test scores; none if left out
+                                may divide the test scores and the numbers of patients; none if left out
                               maxItems: 16
                               items:
                                 type: string
@@ -874,7 +874,7 @@ spec:
                       subgroups:
                         type: array
                         description: Columns of the dataset's tables, such as sex, by which a job's evaluation.subgroups may
-                          divide the test scores; none if left out
+                          divide the test scores and the numbers of patients; none if left out
                         maxItems: 16
                         items:
                           type: string

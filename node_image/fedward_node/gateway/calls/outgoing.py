@@ -16,12 +16,14 @@ from fedward_node.gateway.limits.quota import Quota
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
+from fedward_node.gateway.scores.patient_counts import count_facts
 from fedward_node.gateway.scores.single_cases import CaseChunks
 from fedward_node.gateway.scores.subgroups import ExactSubgroups
 from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_node.gateway.updates.weight_sums import Standing
 from fedward_protocol import rpc
 from fedward_protocol.crashes import CrashPlace
+from fedward_protocol.datasets.patient_counts import CountsBySplit, count_messages, read_counts
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.job_token import JobToken
@@ -142,7 +144,10 @@ class Outgoing:
         cases = {name: getattr(hello, name) for name in counts}
         if hello.traits:
             cases["traits"] = list(hello.traits)
-        await self._audit.write("attend", self._token, **cases, terms=terms_of(self._token, self._plan))
+        patients = self._patient_counts(received)
+        hello.MergeFrom(pb.Hello(patients=count_messages(patients)))
+        facts = {"patients": count_facts(patients, self._plan)} if patients else {}
+        await self._audit.write("attend", self._token, **cases, **facts, terms=terms_of(self._token, self._plan))
         _log.info("trainer connected", extra=cases)
         return hello
 
@@ -167,6 +172,12 @@ class Outgoing:
 
     def _patients(self, split: Split) -> int:
         return self._cohorts.patients(self._token, split)
+
+    def _patient_counts(self, received: pb.Hello) -> CountsBySplit:
+        counts = self._cohorts.counts.release(read_counts(received.patients, self._plan), self._token, self._plan)
+        if self._hides_training_cases():
+            counts.pop(Split.TRAINING, None)
+        return counts
 
     def _states_no_findings(self, received: pb.Hello) -> bool:
         sizes = (received.training_cases, self._patients(Split.TRAINING))

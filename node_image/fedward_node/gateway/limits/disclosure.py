@@ -9,8 +9,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 
+from fedward_protocol.classifier import scored_classes
 from fedward_protocol.crashes import code_lines
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.patient_counts import Characteristic, characteristics_of
 from fedward_protocol.healthy_sites import weighs_by_findings
 from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
 from fedward_protocol.label_check.schedule import is_private
@@ -72,6 +74,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Hello.skipped_cases": _audited("attend", "skipped_cases"),
     "Hello.set_aside_cases": _audited("attend", "set_aside_cases"),
     "Hello.traits": _audited("attend", "traits"),
+    "Hello.patients": _audited("attend", "patients"),
     "Hello.plan": Rule.DROPPED,
     "Hello.planned_epsilon": Rule.DROPPED,
     "Hello.packs": Rule.BOUNDED,
@@ -165,6 +168,7 @@ class Allowance:
         has_label_check: a summary of how well the site's labels agree with the model leaves with the scores.
         has_crash_place: the type of an exception, and a file and a line of the job's code, leave with a failure.
         states_no_findings: a site whose masks show no finding says so, and its weight is lowered.
+        counted: the targets and subgroup columns by which the numbers of patients leave; none leave if it is empty.
     """
 
     min_cases: int
@@ -183,6 +187,7 @@ class Allowance:
     has_label_check: bool = False
     has_crash_place: bool = False
     states_no_findings: bool = False
+    counted: tuple[Characteristic, ...] = ()
 
     @property
     def has_exact_scores(self) -> bool:
@@ -284,6 +289,7 @@ class Allowance:
             and not plan.is_external(site)
             and allows_exact_scores
             and not counts_privacy_loss,
+            counted=_counted(plan, limits) if allows_more_than_means and not counts_privacy_loss else (),
         )
 
     @classmethod
@@ -300,6 +306,15 @@ class Allowance:
             has_budget=token.budget is not None or token.patient_budget is not None,
             needs_noise=token.noisy_scores,
         )
+
+
+def _counted(plan: Plan, limits: EvaluationLimits) -> tuple[Characteristic, ...]:
+    columns = _listed_subgroups(plan, limits)
+    # A policy that withholds the histograms withholds the classes' sizes with them.
+    classes = len(scored_classes(plan.data.targets or ()))
+    if limits.max_classes is not None and max(classes, 1) > limits.max_classes:
+        return ()
+    return tuple(each for each in characteristics_of(plan) if each.is_class or each.name in columns)
 
 
 def _listed_subgroups(plan: Plan, limits: EvaluationLimits) -> dict[str, tuple[str, ...]]:

@@ -14,6 +14,7 @@ from pathlib import Path
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.scores.departures import Departures, SplitSize
 from fedward_node.gateway.scores.evaluations import Report
+from fedward_node.gateway.scores.patient_counts import ReleasedCounts
 from fedward_node.gateway.scores.revisions import Revisions
 from fedward_node.gateway.scores.samples import Coverage, Remainders, reduce_to_mean, sample_weight
 from fedward_node.gateway.storage.cohort_store import CohortStore
@@ -42,6 +43,7 @@ class Cohorts:
         self._audit = audit
         self._writing = asyncio.Lock()
         self._departures = Departures(state)
+        self.counts = ReleasedCounts(state)
         self.revisions = Revisions(state)
         self._remainders = Remainders(state)
         self._sizes: dict[str, dict[Split, SplitSize]] = {}

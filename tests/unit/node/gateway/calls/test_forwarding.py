@@ -35,6 +35,7 @@ NOT_TO_THE_TRAINER = {
 NOT_TO_THE_HUB = {
     "Hello.plan": "The hub has written it.",
     "Hello.planned_epsilon": "The gateway reserves it in the hospital's ledger.",
+    "PatientCounts.unscored": "It counts a small group, so that the gateway can apply minCases.",
     "Progress.loss": "The loss of one step describes a few patients.",
     "Throughput.data_wait_ratio": "It serves the hospital's own monitoring.",
     "Throughput.gpu_memory_used": "It serves the hospital's own monitoring.",
@@ -180,7 +181,7 @@ async def through_a_session(site, hub):
     new_job(site)
     sampled = site.plan.evaluation.model_copy(update={"sample_fraction": 0.5})
     site.plan = site.plan.model_copy(update={"evaluation": sampled})
-    hello = site.hello(traits=["SlicesUndrawn"])
+    hello = site.hello(traits=["SlicesUndrawn"], patients={"test": pb.PatientCounts(patients=9, by_row={0: 9})})
     filled(hello.hello)
     preparing = await site.connect(hello)
     yield pb.SiteMessage(hello=await hub.receive("hello"))

@@ -15,6 +15,7 @@ COVERED_AS_A_WHOLE = {
     "VersionRange": {"lowest", "highest"},
     "MeanMetric": {"sum", "count"},
     "CrashPlace": {"exception", "file", "line"},
+    "PatientCounts": {"patients", "by_row", "unscored"},
     "Summaries": {
         "moments",
         "histograms",
@@ -106,6 +107,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "subgroups",
         "label_check",
         "crash",
+        "patients",
         "unsuitable_scans",
         "rounded",
         "lesion_definition",
