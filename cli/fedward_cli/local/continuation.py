@@ -34,6 +34,7 @@ from fedward_cli.records import (
     scores_of,
     write_record,
 )
+from fedward_cli.report.page_files import files_folder
 from fedward_cli.terminal.view import View
 from fedward_protocol.files import write_file
 from fedward_protocol.findings import Code, Finding
@@ -45,10 +46,12 @@ EARLIER = "earlier"
 """The folder that keeps a run's results from before each continuation, in subfolders `rounds-N`."""
 CONTINUED = "Continued"
 _CASE_TABLES = f"run/trainers/*/{CASES}"
+REPORT_FILES = files_folder(Path(REPORT)).name
 _OUTDATED = (
     RESULT,
     REPORT,
     REPORT_WITHOUT_SCANS,
+    REPORT_FILES,
     BASELINES,
     BASELINE_RUNS,
     "model.safetensors",
@@ -192,7 +195,7 @@ def _archive(folder: Folder, plan: Plan) -> Path:
     for path in folder.out.iterdir():
         if path.is_file():
             shutil.copy2(path, draft.out)
-        elif path.name in ("bundle", "program", "tables"):
+        elif path.name in ("bundle", "program", "tables", REPORT_FILES):
             shutil.copytree(path, draft.out / path.name)
     archive.parent.mkdir(exist_ok=True)
     return draft.out.rename(archive)

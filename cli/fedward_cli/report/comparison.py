@@ -20,6 +20,7 @@ from fedward_cli.report import charts, wording
 from fedward_cli.report.evaluated import evaluated_datasets, evaluated_model
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.joined_folds import ALL_FOLDS, JoinedFolds
+from fedward_cli.report.page_files import write_page
 from fedward_cli.report.paired.continued import have_common_origin
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained
@@ -30,7 +31,6 @@ from fedward_cli.report.settings import settings_of
 from fedward_cli.report.spreadsheets import write_scores_by_run
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.runs import Run
-from fedward_protocol.files import write_file
 from fedward_protocol.plan.effects import SplitEffect, fields_where
 from fedward_protocol.scores.clinical import OF_LESIONS
 from fedward_protocol.text import listed
@@ -208,7 +208,7 @@ class RunComparison:
         labels = [""] if self._common_labels is None else self._common_labels
         details = [self._details(split, label) for split in SPLITS if self._having(split) for label in labels]
         page = out / "comparison.html"
-        write_file(page, render("comparison.html", comparison=self, details=details))
+        write_page(page, render("comparison.html", comparison=self, details=details))
         return page
 
     def _having(self, split: Split) -> dict[int, SplitScores]:

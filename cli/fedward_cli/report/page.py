@@ -19,8 +19,10 @@ from fedward_cli.report.content import Report
 from fedward_cli.report.examples import featured_examples, read_examples
 from fedward_cli.report.findings import label_pages
 from fedward_cli.report.model_card import write_model_card
+from fedward_cli.report.page_files import write_page
 from fedward_cli.report.paired.tables import INTERVALS, write_scores
 from fedward_cli.report.patient_dots import patient_strips
+from fedward_cli.report.patients import write_patients
 from fedward_cli.report.rendering import render
 from fedward_cli.report.spreadsheets import write_tables
 from fedward_cli.runs import Run
@@ -46,8 +48,9 @@ def write_report(out: Path) -> Path:
     report = Report.of(Run.open(out))
     path = out / REPORT
     with phase("writing the report"):
-        write_file(path, _page(report, with_scans=True))
+        write_page(path, _page(report, with_scans=True))
     write_tables(report)
+    write_patients(out / TABLES / "patients.csv", report.patients)
     if (baselines := report.run.baselines) and baselines.shown:
         write_scores(out / TABLES / "baselines.csv", baselines.scores, baselines.healthy)
     write_model_card(report)

@@ -15,6 +15,7 @@ from fedward_cli.local.compare.variants import FEDERATED
 from fedward_cli.records import REPORT, SPLITS, read_data_check
 from fedward_cli.report.comparison import differing_settings
 from fedward_cli.report.joined_folds import JoinedFolds
+from fedward_cli.report.page_files import write_page
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained, training_name
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
@@ -89,7 +90,7 @@ def write_comparison(
         notes=[*changes, INTERVALS, *notes_on(paired)],
         reports={str(run): Path(os.path.relpath(run.folder / REPORT, out)).as_posix() for run in paired.trainings},
     )
-    write_file(out / PAGE, page)
+    write_page(out / PAGE, page)
     return out / PAGE
 
 
