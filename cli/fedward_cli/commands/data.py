@@ -128,6 +128,12 @@ def check(
         ),
     ] = None,
     html_cases: Annotated[int, typer.Option(min=1, help="Number of cases per dataset on the HTML page.")] = 12,
+    cases: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE", help="Write the table of cases as CSV, to correct and declare it. It contains patient data."
+        ),
+    ] = None,
     strict: Annotated[
         bool, typer.Option("--strict", help="Also exit with 1 on any warning, note or difference between datasets.")
     ] = False,
@@ -142,6 +148,7 @@ def check(
     ] = None,
 ) -> None:
     """Summarise a dataset, and list its problems and how to fix them. Exits with 1 if any case is unusable."""
+    from fedward_cli.data.case_file import check_case_file, write_case_file
     from fedward_cli.data.check import check_folders
     from fedward_cli.data.options import data_section, wanted_targets
     from fedward_cli.data.page import write_page
@@ -150,6 +157,8 @@ def check(
 
     if html and (html.suffix.lower() not in (".html", ".htm") or html.is_dir() or not html.parent.is_dir()):
         raise InputError(f"--html {html}: name a file that ends in .html, in a folder that exists")
+    if cases:
+        check_case_file(cases, folders)
     if lesion is not None and not targets:
         raise InputError("--lesion needs the column of classes; add it, as in --target diagnosis")
     if class_level is not None and not targets:
@@ -162,6 +171,8 @@ def check(
         write_page(html, report, html_cases)
         content = "synthetic scans" if all(map(is_synthetic, folders)) else "patient data"
         typer.echo(f"wrote {html}; it contains {content}", err=True)
+    if cases:
+        typer.echo(write_case_file(cases, report), err=True)
     if report.problems or (strict and report.warnings):
         raise typer.Exit(FAILED)
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 from pathlib import Path
 
+from fedward_imaging.datasets.case_file import CASE_FILE
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.refusals import at_site
 from fedward_imaging.datasets.tables.scan_rows import ScanRows
@@ -38,7 +39,7 @@ def uncopied_table_notices(faults: Mapping[Path, RefusedError]) -> Iterator[Site
 
 
 def _places(found: ScanRows, target: Path) -> Iterator[Path]:
-    if not found.is_named_for_split:
+    if not found.is_named_for_split and found.table.path.stem.lower() != Path(CASE_FILE).stem:
         yield target / f"{found.table.path.stem}.csv"
     for number in count(1):
         yield target / f"table-{number}.csv"

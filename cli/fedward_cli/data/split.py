@@ -167,7 +167,7 @@ def split_dataset(
     are_targets_certain = bool(targets or folder.description.targets) or len(own_targets) == 1
     shown = {name: _target_column(folder, name) for name in own_targets if are_targets_certain}
     shown |= {column.name: column} if column else {}
-    # A map that only repeats the names of cases would hide the warning about visits of one patient.
+    # A column that only repeats the names of cases would hide the warning about visits of one patient.
     knows_patients = bool(patient_pattern) or any(case.patient for case in folder.cases)
     parts = {}
 

@@ -1,4 +1,4 @@
-"""Copy some cases of a dataset into a dataset of their own, with the same layout and meaning."""
+"""Copy some cases of a dataset into a dataset of their own, with the same paths and meaning, and a table of cases."""
 
 from __future__ import annotations
 
@@ -6,42 +6,36 @@ import json
 import os
 import re
 import shutil
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from itertools import compress
 from pathlib import Path
 from typing import Any
 
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
+from fedward_imaging.datasets.case_file import CASE_FILE, write_cases
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import LISTED_FORMATS, MASKS_FORMAT, PAIRS_FORMAT, Case
-from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case
+from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT
 from fedward_imaging.datasets.discovery import automatic_labels
-from fedward_imaging.datasets.discovery.brats import RELEASES
-from fedward_imaging.datasets.discovery.case_tables import rows_of
 from fedward_imaging.datasets.incomplete import lacking_channels
 from fedward_imaging.datasets.legend.resolve import declaration_of
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.splits.patient_folders import grouping_folders
-from fedward_imaging.datasets.tables.columns import has_column
+from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.splits import Split
-from fedward_protocol.spreadsheets import copied_csv
+from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 from fedward_protocol.tasks import task_of_job
 
 _CREDITS = re.compile(r"licen[cs]e|readme|citation|copying|notice|credits|authors|acknowledge?ment", re.IGNORECASE)
-_CASES = "cases.csv"
 _LISTS = ("training", "validation", "val", "valid", "dataset")
-_ABOUT_CASES = (*_LISTS, "test", "testing", "numTraining", "numValidation", "numTest", "validationFold", "patients")
-_RESOLVED = ("labelTable", "splitColumn", "patientFolder")
-"""The dataset.json keys that a subset drops, because its labels.csv, split.json and "patients" replace them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +46,7 @@ class Source:
         folder: The dataset's cases, channels and labels.
         base: The deepest folder that holds dataset.json and all cases; paths below it are kept.
         document: dataset.json as it was read.
-        meaning: The fields of dataset.json that all subsets share, such as channels and labels.
+        inferred: The channels and labels as fields of dataset.json, because a few cases could suggest others.
         credits: Files such as LICENSE.
         classes: The class labels, if the dataset has any.
     """
@@ -60,7 +54,7 @@ class Source:
     folder: CaseTable
     base: Path
     document: dict[str, Any]
-    meaning: dict[str, Any]
+    inferred: dict[str, Any]
     credits: tuple[Path, ...]
     classes: Classes | None = None
 
@@ -75,32 +69,13 @@ def read_source(root: Path, folder: CaseTable, classes: Classes | None = None) -
     used = {path for case in folder.cases for path in _files(case)}
     base = os.path.commonpath([os.path.normpath(path.absolute()) for path in (description.folder, *used)])
     beside = [path for path in files if path.parent in (root, description.folder) and path not in used]
-    meaning = {key: value for key, value in description.document.items() if key not in (*_ABOUT_CASES, *_RESOLVED)}
-    if description.split_from != NO_SPLIT:  # the files that it names are not copied
-        meaning.pop("splitFrom", None)
-    table = classes.folder.tables[0] if classes and classes.folder.table else None
-    if table is None or not has_column(table, description.columns.get("patient", "")):
-        meaning.pop("patientColumn", None)
-    # What the reader infers from all cases, it could infer differently from a few.
-    if folder.format in RELEASES:
-        for key in ("channel_names", "modality", "labels"):
-            meaning.pop(key, None)
-        if folder.snapshot.layout != "auto" or description.labels or folder.labels != RELEASES[folder.format]:
-            meaning["labels"] = declaration_of(folder)
-    elif folder.format in (MASKS_FORMAT, PAIRS_FORMAT):
-        meaning["labels"] = meaning["labels"] if description.background else declaration_of(folder)
-        if not description.channels and folder.channels != COLOURS:
-            meaning["channel_names"] = dict(enumerate(folder.channels))
-    elif folder.targets and not description.channels:
-        meaning["channel_names"] = dict(enumerate(("rgb",) if folder.channels == COLOURS else folder.channels))
+    inferred: dict[str, Any] = {}
+    if folder.has_masks and folder.format not in LISTED_FORMATS and not description.background:
+        inferred["labels"] = declaration_of(folder)
+    if folder.targets and folder.channels == COLOURS and not description.channels:
+        inferred["channel_names"] = {"0": "rgb"}
     credited = tuple(path for path in beside if _CREDITS.match(path.name) and path.is_file())
-    return Source(folder, Path(base), description.document, meaning, credited, classes)
-
-
-def _has_misleading_folders(source: Source, cases: Sequence[Case]) -> bool:
-    """Return whether the folders of these cases look like patients, although those of the whole source do not."""
-    are_suspected = any(each.setting.startswith('"patientFolder"') for each in source.folder.suspicions)
-    return not are_suspected and bool(grouping_folders(source.base, cases))
+    return Source(folder, Path(base), description.document, inferred, credited, classes)
 
 
 def write_subset(
@@ -111,7 +86,7 @@ def write_subset(
     Raises:
         InputError: the copy would not be read like the source.
     """
-    cases = [*used, *unlabelled]
+    cases = _with_own_split(used, unlabelled)
     for case in cases:
         for path in _files(case):
             copy = target / source.relative(path)
@@ -120,47 +95,43 @@ def write_subset(
         advance()
     for path in source.credits:
         shutil.copyfile(path, target / path.name)
-    document = source.meaning | _lists(source, cases)
-    document.pop("setAside", None)  # those cases are not copied
-    document.pop("patientPattern", None)  # the map below holds its result
-    if source.folder.case_tables:
-        (target / _CASES).write_bytes(copied_csv(rows_of(source.base, cases)).encode())
-        document = {key: value for key, value in document.items() if key not in ("scanColumn", "maskColumn")}
-        document["caseTable"] = _CASES
-    # The source has settled the patients, and the folders of a few cases could suggest others.
-    without_patient_folders = {"patientFolder": 0}
-    _write_json(target / DESCRIPTION, document | without_patient_folders)
-    names = _read_back(source, used, unlabelled, target)
-    named = list(zip(names, cases, strict=True))
-    # The source's list also names the cases of other sites, and of patients who have opted out.
+    try:
+        written = write_cases(source.folder, cases, source.base, with_targets=False)
+    except RefusedError as refused:
+        raise InputError(f"{source.folder.root}: {explain(refused)}") from None
+    (target / CASE_FILE).write_bytes(written.content)
+    document = _description(source, cases, written.description)
+    if source.folder.targets and (target / TABLE).exists():
+        document["labelTable"] = TABLE
+    (target / DESCRIPTION).write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
+    return _read_back(source, used, unlabelled, target)
+
+
+def _with_own_split(used: Sequence[Case], unlabelled: Sequence[Case]) -> list[Case]:
+    """Return the cases with the split that their site declares."""
+    splits = {case.split for case in used}
+    other = Split.TRAINING if Split.VALIDATION in splits else Split.UNDECIDED
+    # A split with only unlabelled scans would keep the site from drawing its own.
+    held_out = splits.intersection(HELD_OUT_SPLITS)
+    return [case if case.split in held_out else replace(case, split=other) for case in (*used, *unlabelled)]
+
+
+def _description(source: Source, cases: Sequence[Case], declared: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a site's dataset.json. `declared` is the one that goes with its table of cases."""
+    # These name the cases or the files of the whole source, also of patients who have opted out.
+    dropped = ("setAside", "labelTable", automatic_labels.FIELD)
+    document = {key: value for key, value in declared.items() if key not in dropped}
+    document |= source.inferred | _lists(source, cases)
+    if source.folder.format in LISTED_FORMATS and "file_ending" in source.document:
+        document["file_ending"] = source.document["file_ending"]
     automatic = automatic_labels.listed_in(source.document)
-    document.pop(automatic_labels.FIELD, None)
-    if own := [name for name, case in named if case.name in automatic]:
+    if own := [case.name for case in cases if case.name in automatic]:
         document[automatic_labels.FIELD] = own
-    if patients := {name: case.patient for name, case in named if case.patient}:
-        document["patients"] = patients
-    elif "patientFolder" in source.document or _has_misleading_folders(source, cases):
-        document |= without_patient_folders
-    # Even an empty one shows that the folder is a dataset, and not a patient or a class of its parent.
-    _write_json(target / DESCRIPTION, document)
-    splits = _splits(named[: len(used)], named[len(used) :])
-    if Split.TEST in splits or (Split.VALIDATION in splits and Split.VALIDATION not in document):
-        _write_json(target / SPLIT, splits)
-    return names[: len(used)]
-
-
-def _listed_split(case: Case) -> Split:
-    return case.split if case.split.is_used else Split.TRAINING
-
-
-def _splits(used: Sequence[tuple[str, Case]], unlabelled: Sequence[tuple[str, Case]]) -> dict[str, list[str]]:
-    splits: dict[str, list[str]] = {Split.TRAINING: []}
-    for name, case in used:
-        splits.setdefault(_listed_split(case), []).append(name)
-    for name, case in unlabelled:
-        # A split with only unlabelled scans would keep the site from drawing its own.
-        splits.get(_listed_split(case), []).append(name)
-    return splits
+    declares_split = any(case.split.is_used for case in cases)
+    if not declares_split and source.folder.description.split_from != NO_SPLIT:
+        # The site can still be given a split.json.
+        del document["splitFrom"]
+    return document
 
 
 def _files(case: Case) -> list[Path]:
@@ -169,7 +140,7 @@ def _files(case: Case) -> list[Path]:
 
 
 def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
-    """Return the dataset.json fields that list and count the cases, in the form that the source uses."""
+    """Return the fields by which nnU-Net and MONAI find the cases, in the form that the source uses."""
     is_listed = any(source.document.get(key) for key in ("channel_names", "modality")) and source.folder.targets
     if source.folder.format not in LISTED_FORMATS and not is_listed:
         return {}
@@ -178,7 +149,7 @@ def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
         return {"numTraining": len(cases), "dataset": files}
     if not any(isinstance(source.document.get(key), list) for key in _LISTS):
         return {"numTraining": len(cases)}
-    # Listed without label maps, validation cases would be read as test cases; split.json names them instead.
+    # Listed without label maps, validation cases would be read as test cases.
     is_held_out = [case.split == Split.VALIDATION and case.is_labelled and not source.folder.targets for case in cases]
     training = [_entry(source, case) for case, is_out in zip(cases, is_held_out, strict=True) if not is_out]
     lists = {"numTraining": len(training), Split.TRAINING: training, "numTest": 0, "test": []}
@@ -217,12 +188,8 @@ def _label(source: Source, case: Case) -> str:
     return f"./{source.relative(path).as_posix()}"
 
 
-def _write_json(path: Path, document: dict[str, Any]) -> None:
-    path.write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
-
-
 def _read_back(source: Source, used: Sequence[Case], unlabelled: Sequence[Case], target: Path) -> tuple[str, ...]:
-    """Open the new dataset in `target`, and return the names that the cases have there.
+    """Open the new dataset in `target`, and return the names that the `used` cases have there.
 
     An InputError is raised if its cases, channels, labels or classes differ from those of the source.
     """
@@ -250,15 +217,8 @@ def _read_back(source: Source, used: Sequence[Case], unlabelled: Sequence[Case],
         raise refusal(refused.detail) from None
     if copy.channels != source.folder.channels or copy.labels != source.folder.labels:
         raise refusal("its channels or labels differ")
-    # An unlabelled scan may be no case, as in the source.
-    further = {in_copy(case.image_files): case.name for case in unlabelled}
-    names = {}
-    for case in copy.cases:
-        if frozenset(case.image_files) in further:
-            further[frozenset(case.image_files)] = case.name
-        else:
-            names[frozenset(case.files)] = case.name
+    further = {in_copy(case.image_files) for case in unlabelled}
+    names = {frozenset(case.files): case.name for case in copy.cases if frozenset(case.image_files) not in further}
     if names.keys() != wanted:
         raise refusal("its files make other cases")
-    of_used = [names[in_copy(case.files)] for case in used]
-    return (*of_used, *(further[in_copy(case.image_files)] for case in unlabelled))
+    return tuple(names[in_copy(case.files)] for case in used)

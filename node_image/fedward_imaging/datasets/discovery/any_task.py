@@ -10,6 +10,7 @@ from fedward_imaging.datasets.cases import PAIRS_FORMAT
 from fedward_imaging.datasets.description import (
     DescriptionError,
 )
+from fedward_imaging.datasets.discovery.case_tables import lists_masks
 from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.discovery.mask_content import content_of, mask_kinds
@@ -82,9 +83,9 @@ def _unasked(snapshot: Snapshot, refusal: RefusedError | None = None) -> CaseTab
         refusal: the error that explains why the folder cannot be segmented.
     """
     description = snapshot.description
-    if description.mask_paths or description.case_tables:
+    if description.mask_paths or lists_masks(snapshot):
         return None
-    is_meant = has_table(snapshot.files) or bool(description.scan_paths)
+    is_meant = has_table(snapshot.files) or description.lists_cases
     has_masks = refusal.has_masks if isinstance(refusal, UndescribedError) else isinstance(refusal, ExplainedError)
     try:
         folder = find_classified(snapshot)

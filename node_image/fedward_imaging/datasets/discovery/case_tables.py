@@ -3,22 +3,34 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from itertools import product
 from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable, Unused
-from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.cases import Case, Exclusion, Volume
 from fedward_imaging.datasets.description import CaseFiles, Description
 from fedward_imaging.datasets.discovery.case_list import channel_of, list_cases, mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.split_names import split_within
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.case_columns import (
+    ANY_CLASS,
+    IMAGE,
+    LABEL_MAP,
+    LEFT_OUT,
+    MASK,
+    MASK_LABEL,
+    NAME_SEPARATOR,
+    OTHER_NAMES,
+    exclusion_in,
+    scan_heading,
+)
 from fedward_imaging.datasets.tables.label_table import split_in
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table
@@ -34,14 +46,11 @@ from fedward_imaging.samples import evenly
 from fedward_protocol.datasets import name_index
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.findings import Code, SiteFinding, finding_about
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
-IMAGE = "image"
-MASK = "mask"
-MASK_LABEL = "mask_label"
-"""The column with the label that a mask shows. One that is named "label" usually holds classes."""
-
+_NOTES = (OTHER_NAMES, SPLIT, ANY_CLASS, LEFT_OUT)
 _SAMPLE = 200
 
 
@@ -82,6 +91,7 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
     paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
     is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
     entries: dict[object, CaseFiles] = {}
+    notes: dict[Path, list[dict[str, str]]] = defaultdict(list)
     lost = []
     telling: list[str] = []
     for path in paths:
@@ -101,10 +111,12 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
             label = values.pop(LABEL, "")
             if (mask and LABEL in positions and not label) or (channel and CASE not in values):
                 raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}', "fill it in")
+            label = "" if label == LABEL_MAP else label
             entry = entries.setdefault((values.get(PATIENT), values[CASE]) if channel else scan, CaseFiles(values))
             if entry.values != values:
                 raise table.invalid(f"gives a scan another case, patient or split in line {row.line}", "keep one")
             entry.cohort = row.cells[positions[SPLIT]] if SPLIT in positions else path.stem
+            notes[scan].append({role: row.cells[positions[role]] for role in _NOTES if role in positions})
             if (channel, scan) not in entry.scans:
                 entry.scans.append((channel, scan))
             if mask and (label, mask) not in entry.masks:
@@ -114,6 +126,7 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
     if not entries:
         raise table.invalid("has no row whose image and mask are in the folder", "give their paths from the table")
     found = list_cases(snapshot, description, list(entries.values()))
+    cases = [_with_notes(case, [row for path in case.image_files for row in notes[path]]) for case in found.cases]
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
     notices = finding_about(lost, Code.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
     notices += _shared_mask_notices(found.cases)
@@ -128,6 +141,8 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
     unused = dict.fromkeys(images.paths, Unused.NO_CASE)
     return replace(
         found,
+        cases=tuple(case for case in cases if case.exclusion is not Exclusion.TEST_SCAN),
+        test_cases=tuple(replace(case, exclusion=None) for case in cases if case.exclusion is Exclusion.TEST_SCAN),
         notices=found.notices + notices,
         unused=unused,
         case_tables=tuple(paths),
@@ -135,17 +150,30 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
     )
 
 
-def rows_of(base: Path, cases: Sequence[Case]) -> list[list[str]]:
-    """Return the header and the rows of a table in the folder `base` that lists these cases."""
-    rows = []
-    for case in cases:
-        is_lone_channel = [volume.channel for volume in case.images.values()] == [None]
-        has_channels = len(case.image_files) > 1 or is_lone_channel
-        scans = {volume.path: channel if has_channels else "" for channel, volume in case.images.items()}
-        masks = [(label, relative_path(base, path)) for label, path in mask_files(case)]
-        for (scan, channel), (label, mask) in product(scans.items(), masks or [("", "")]):
-            rows.append([case.name, relative_path(base, scan), channel, mask, label])
-    return [[CASE, IMAGE, CHANNEL, MASK, MASK_LABEL], *rows]
+def _with_notes(case: Case, rows: Sequence[Mapping[str, str]]) -> Case:
+    """Give a case its other names and its class, and leave it out if any of its rows says so."""
+    names = [name.strip() for row in rows for name in row.get(OTHER_NAMES, "").split(NAME_SEPARATOR) if name.strip()]
+    exclusions = {exclusion_in(row.get(LEFT_OUT, "")) for row in rows}
+    exclusion = next((each for each in Exclusion if each in exclusions), None)
+    is_unused = any(class_name(row.get(SPLIT, "")) == Split.UNUSED for row in rows)
+    classes = {class_name(cell): cell for row in rows if (cell := columns.class_in(row.get(ANY_CLASS, "")))}
+    if len(classes) > 1:
+        cause = "the table of cases gives one case different classes"
+        raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, f"{cause} ({case.name})", "make its rows agree")
+    aliases = tuple(dict.fromkeys([*case.aliases, *names]))
+    split = Split.UNUSED if is_unused else case.split
+    given = {CLASS: next(iter(classes.values()))} if classes else {}
+    return replace(case, aliases=aliases, exclusion=exclusion, split=split, classes=given)
+
+
+def lists_masks(snapshot: Snapshot) -> bool:
+    """Return whether dataset.json has a "caseTable" that gives masks, or that may do so once it can be read."""
+    if not snapshot.description.case_tables:
+        return False
+    try:
+        return any(map(mask_files, tabled_cases(snapshot).cases))
+    except RefusedError:
+        return True
 
 
 def linking_tables(snapshot: Snapshot) -> Iterator[dict[str, str]]:
@@ -202,12 +230,19 @@ def _linked_columns(table: Table, images: _Images) -> list[tuple[str, str]]:
 
 
 def _columns(table: Table, description: Description) -> dict[str, int]:
-    names = {IMAGE: description.columns.get("scan", IMAGE), MASK: description.mask_column or MASK}
+    names = {IMAGE: scan_heading(table, description), MASK: description.mask_column or MASK}
     if not all(columns.has_column(table, name) for name in names.values()):
         cause = 'lacks the column "image" or "mask"'
         remedy = 'give their names as "scanColumn" and "maskColumn" in dataset.json'
         raise columns.ColumnMissingError(table, cause, remedy)
-    names |= {CHANNEL: CHANNEL, LABEL: MASK_LABEL, CASE: CASE}
+    names |= {
+        CHANNEL: CHANNEL,
+        LABEL: MASK_LABEL,
+        CASE: CASE,
+        OTHER_NAMES: OTHER_NAMES,
+        ANY_CLASS: ANY_CLASS,
+        LEFT_OUT: LEFT_OUT,
+    }
     positions: dict[str, int | None] = {
         role: columns.declared_column(table, name, role)
         for role, name in names.items()

@@ -49,7 +49,7 @@ def find_classes(
         snapshot: the dataset's files.
         scans: the scans with the patients that are declared so far, by which a row can name them.
         targets: the classes by target. The default is the targets of dataset.json, or every column that could be one.
-        extras: further scans, which are used only if a table names them.
+        extras: further scans, which are used only if a table of classes names them, and no table lists the cases.
         case_tables: the tables that list the scans.
 
     Raises:
@@ -57,7 +57,7 @@ def find_classes(
     """
     description = snapshot.description
     wanted = targets or dict.fromkeys(description.targets, ())
-    index = RowIndex(snapshot.root, [*scans, *extras])
+    index = RowIndex(snapshot.root, scans if case_tables else [*scans, *extras])
     candidates = find_tables(snapshot, list(wanted))
     reading = _from_tables(candidates, index, scans, wanted, description)
     if reading and targets and (findings := reading.use.listed_in.keys() - wanted.keys()):
@@ -88,8 +88,8 @@ def _from_tables(
         RefusedError: the table that has to be used is invalid, or it is unclear which of several tables to use.
     """
     has_column = any(has_targets(table, wanted) for table in candidates.tables) and bool(wanted)
-    if any(case.classes for case in scans) and not (description.tables and has_column):
-        return None  # {class} in "scanPath" gives them
+    if any(case.classes for case in scans) and not (has_column and (description.tables or description.case_tables)):
+        return None  # {class} in "scanPath", or in the table of cases, gives them
     if candidates.are_chosen:
         return read_classes(candidates.tables, index, wanted, description)
     if not candidates.tables or description.class_folders:

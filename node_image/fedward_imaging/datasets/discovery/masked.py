@@ -165,7 +165,9 @@ def _not_applied(folder: CaseTable, labels: Labels) -> tuple[SiteFinding, ...]:
     description = folder.description
     if folder.format in LISTED_FORMATS:
         return ()
-    keys = [key for key in ("numTraining", "numValidation", "file_ending") if description.document.get(key)]
+    # Beside a table of cases, these may remain for nnU-Net and MONAI.
+    of_lists = () if description.case_tables else ("numTraining", "numValidation", "file_ending")
+    keys = [key for key in of_lists if description.document.get(key)]
     if description.labels and description.labels != labels:
         keys.append("labels")
     if not keys:

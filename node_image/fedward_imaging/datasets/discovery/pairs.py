@@ -20,12 +20,13 @@ from fedward_imaging.io.formats import SEGMENTS, ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason
 
+_IF_HEALTHY = 'If scans without a mask are healthy, set "missingMasks": "empty" in dataset.json'
 _NO_MASK = (
     Reason.LABEL_MISSING,
     "a scan has no mask",
-    "add one that is named like the others, or remove the scan. "
-    'If scans without a mask are healthy, set "missingMasks": "empty" in dataset.json',
+    f"add one that is named like the others, or remove the scan. {_IF_HEALTHY}",
 )
+_NO_MASK_IN_TABLE = (*_NO_MASK[:2], f"give its mask in the table of cases, or remove its row. {_IF_HEALTHY}")
 
 
 def read_pairs(snapshot: Snapshot, guess: Guess | None = None) -> CaseTable:
@@ -70,7 +71,8 @@ def _check_healthy_cohort(found: CaseTable) -> None:
     may_have_masks = not scans.issuperset(snapshot.images) or bool(describe_annotations(snapshot.files))
     if may_have_masks or not description.missing_is_empty:
         if found.case_tables:
-            raise invalid('has a "caseTable" that names no mask of the folder', "give their paths from the table")
+            remedy = "give their paths from the table, or name a target to classify"
+            raise invalid('has a "caseTable" that names no mask of the folder', remedy)
         raise nothing_fits("maskPath", description, snapshot)
     if not _labels(description):
         raise invalid('has no "labels", and there is no mask', 'give those of the other sites, as in {"tumour": 1}')
@@ -88,7 +90,9 @@ def _for_segmentation(case: Case, description: Description) -> Case:
         case = replace(case, classes={})
     if case.label or case.masks or case.fault:
         return case
-    return replace(case, is_blank=True) if description.missing_is_empty else replace(case, fault=_NO_MASK)
+    if description.missing_is_empty:
+        return replace(case, is_blank=True)
+    return replace(case, fault=_NO_MASK_IN_TABLE if description.case_tables else _NO_MASK)
 
 
 def _labels(description: Description) -> Labels:

@@ -17,7 +17,8 @@ from fedward_imaging.datasets.splits.given import Given, first_values
 from fedward_imaging.datasets.splits.lists.folds import choose_fold, lists_folds
 from fedward_imaging.datasets.splits.lists.objections import FOLDERS, Objections, names_of
 from fedward_imaging.datasets.splits.lists.search import Source, Verdict, find_sources, splits_by_case
-from fedward_imaging.datasets.tables.table_search import declared_tables
+from fedward_imaging.datasets.tables.columns import has_column
+from fedward_imaging.datasets.tables.table_search import declared_tables, table_in
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import HELD_OUT_SPLITS, Split
@@ -80,7 +81,7 @@ def find_split(
     if reads_folders:
         given = [*given, Given.by("the folders", cases, folder_splits.splits_of_folders(snapshot.root, cases))]
     layout = _as_source(description, cases, given, read_with_cases)
-    if layout.splits and description.case_tables and description.split_from == description.case_tables:
+    if _names_table_of_cases(snapshot, layout):
         # The table of the cases has already been read, and is the only source.
         return OwnSplit(_with_splits(cases, _combine(len(cases), [layout])), layout.group)
     try:
@@ -111,6 +112,15 @@ def find_split(
         findings += folder_splits.unfollowed_folder_notices(snapshot.root, placed)
     result = OwnSplit(placed, source, fault=objections.fault(), findings=findings)
     return _with_lists(result, description, [*lists, layout]) if lists else result
+
+
+def _names_table_of_cases(snapshot: Snapshot, layout: Source) -> bool:
+    """Return whether "splitFrom" names just the table of the cases, whose column of splits may well be empty."""
+    description = snapshot.description
+    if not description.case_tables or description.split_from != description.case_tables:
+        return False
+    paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
+    return bool(layout.splits) or all(has_column(table_in(snapshot, path, ["mask"]), "split") for path in paths)
 
 
 def with_open_training(cases: Sequence[Case]) -> list[Case]:

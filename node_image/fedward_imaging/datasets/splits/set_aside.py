@@ -11,6 +11,7 @@ from collections import defaultdict
 from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import Exclusion
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_protocol.datasets.identifiers import caseless
@@ -23,13 +24,14 @@ _SIMILAR = 0.75
 
 
 def set_aside(folder: CaseTable) -> frozenset[str]:
-    """Return the names of the cases that "setAside" in dataset.json means. An entry is matched as in any other list."""
-    return frozenset().union(*(names for _, names in _entries(folder)))
+    """Return the names of the cases that their table leaves out, or that "setAside" in dataset.json means."""
+    of_table = frozenset(case.name for case in folder.cases if case.exclusion is Exclusion.SET_ASIDE)
+    return of_table.union(*(names for _, names in _entries(folder)))
 
 
 def has_set_aside(folder: CaseTable) -> bool:
     """Return whether dataset.json sets any case aside, even one that has been deleted since."""
-    return bool(_listed(folder))
+    return bool(folder.description.set_aside) or any(case.exclusion is Exclusion.SET_ASIDE for case in folder.cases)
 
 
 def with_misspelt_entries(folder: CaseTable) -> CaseTable:

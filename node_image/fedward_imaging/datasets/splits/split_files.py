@@ -31,7 +31,7 @@ def with_test_scans(folder: CaseTable, description: Description) -> CaseTable:
     known = CaseNames(case.name for case in folder.cases)
     scans = [_scan_name(path, folder.channels) for path in paths if _file_key(path) not in used]
     names = [name for name in scans if known.resolve(name) not in known.names]
-    return replace(folder, test_cases=tuple(Case(name, {}, None) for name in names))
+    return replace(folder, test_cases=(*folder.test_cases, *(Case(name, {}, None) for name in names)))
 
 
 def _scan_name(path: Path, channels: Sequence[str]) -> str:

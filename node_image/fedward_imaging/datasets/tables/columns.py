@@ -19,6 +19,9 @@ PERHAPS_PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant|person|cas
 PERHAPS_SPLIT = re.compile(r"(data|sub)?set|k?fold|partition|traintest|(data|traintest)split")
 """Columns that match this or `PERHAPS_PATIENT` can also mean something else."""
 
+CLASS_USES = ("classes", "one for each class", "several findings in a cell, with a target for each")
+"""What `data check` calls the columns from which classes come."""
+
 _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
 """What people, R, pandas, databases and spreadsheets write for a missing value."""
 
@@ -64,6 +67,11 @@ def only_column(table: Table, found: Sequence[int], what: str) -> int | None:
 def has_column(table: Table, name: str) -> bool:
     """Return whether a table has a column of this name, in any spelling."""
     return class_name(name) in map(class_name, table.columns)
+
+
+def position_of(table: Table, name: str) -> int | None:
+    """Return the position of the first column of this name, in any spelling."""
+    return next((index for index, own in enumerate(table.columns) if class_name(own) == class_name(name)), None)
 
 
 def declared_column(table: Table, name: str, role: str) -> int:

@@ -18,6 +18,7 @@ from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
 from fedward_imaging.datasets.split_names import cohort_split, folder_split, split_of_cell, split_within
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.case_columns import scan_heading
 from fedward_imaging.datasets.tables.column_matching import Aspect, aspect_of
 from fedward_imaging.datasets.tables.finding_lists import are_within_cells
 from fedward_imaging.datasets.tables.row_index import RowIndex
@@ -179,7 +180,7 @@ def _find_layout(
 ) -> Layout:
     scan = None
     if "scan" in description.columns:
-        scan = columns.declared_column(table, description.columns["scan"], "scan")
+        scan = columns.declared_column(table, scan_heading(table, description), "scan")
     patient = columns.column_for(table, "patient", PATIENT, description)
     split = columns.column_for(table, "split", columns.SPLIT, description)
     positions = {target: columns.target_column(table, target) for target in targets}
@@ -668,7 +669,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
     if split and scan.split not in (Split.UNDECIDED, split):
         detail = f"{table.title} splits differently in line {rows[0].line} than the dataset's other files"
         raise RefusedError(Reason.MALFORMED, detail, "keep one of the two splits")
-    aliases = [row.cells[layout.case] for row in rows]
+    aliases = [*scan.aliases, *(row.cells[layout.case] for row in rows)]
     if scan.patient:
         aliases.append(scan.patient)
     return replace(
@@ -678,7 +679,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         split=Split(split) if split else scan.split,
         lines=tuple(row.line for row in rows),
         table=table.path,
-        aliases=tuple(aliases),
+        aliases=tuple(dict.fromkeys(aliases)),
     )
 
 
@@ -742,6 +743,8 @@ def split_in(table: Table, row: Row, column: int) -> str:
     cell = row.cells[column]
     if not columns.class_in(cell):
         return ""
+    if class_name(cell) == Split.UNUSED:
+        return Split.UNUSED
     split = cohort_split(split_within(cell), [cell]) or split_of_cell(cell)
     if split is None:
         detail = f'{table.title} must give the "split" as train, val or test, or leave it empty'

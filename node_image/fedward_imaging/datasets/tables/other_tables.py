@@ -132,6 +132,8 @@ def lacking_patient_column(tables: Sequence[Table], description: Description) ->
 
 def check_patient_column(rows: Rows, description: Description) -> None:
     """Refuse a declared column of patients that is in no table that was read."""
+    if description.case_tables and any(case.patient for case in rows.cases):
+        return
     if lacking_patient_column(rows.tables.read, description):
         raise invalid('has a "patientColumn" that no table of the scans has', "correct that name")
 

@@ -15,6 +15,7 @@ from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.split_names import cohort_split
 from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.case_columns import is_case_column, is_case_table
 from fedward_imaging.datasets.tables.class_columns import class_columns, exclusive_columns, with_class_columns
 from fedward_imaging.datasets.tables.finding_lists import (
     findings_in,
@@ -173,7 +174,7 @@ def read_rows(
     pairs = list(zip(tables, parts, strict=True))
     selecting = dict.fromkeys(table.columns[column] for table, joined in pairs for column in joined.selection.columns)
     source = f"{names}, whose column {quoted(selecting, 'and')} selects among a patient's scans" if selecting else names
-    uses = _uses(tables[0], layouts[0], parts[0].selection, lists or {}, marked or {})
+    uses = _uses(tables[0], layouts[0], parts[0].selection, lists or {}, marked or {}, description)
     findings = unclear_cell_notices(tables, wanted, [*described.values(), *strays], description)
     for table, joined in pairs:
         findings += selection_notices(table, joined.selection, described)
@@ -226,9 +227,15 @@ def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
 
 
 def _common_targets(tables: Sequence[Table], description: Description) -> list[str]:
-    declared = set(map(class_name, description.columns.values()))
+    declared = set(map(class_name, [*description.columns.values(), *_of_cases(tables[0], description)]))
     offered = [name for name in _offered_targets(tables[0]) if class_name(name) not in declared]
     return [name for name in offered if all(columns.has_column(table, name) for table in tables)]
+
+
+def _of_cases(table: Table, description: Description) -> list[str]:
+    """Return the columns by which a table of classes also lists the cases, if dataset.json gives it for that too."""
+    lists_cases = is_case_table(table, description)
+    return [name for name in table.columns if lists_cases and is_case_column(name)]
 
 
 def _offered_targets(table: Table) -> list[str]:
@@ -301,7 +308,12 @@ def _suspicions(reading: Reading, layout: Layout) -> tuple[Suspicion, ...]:
 
 
 def _uses(
-    table: Table, layout: Layout, selection: RowSelection, lists: Mapping[str, str], marked: Mapping[str, Sequence[str]]
+    table: Table,
+    layout: Layout,
+    selection: RowSelection,
+    lists: Mapping[str, str],
+    marked: Mapping[str, Sequence[str]],
+    description: Description,
 ) -> dict[str, tuple[str, ...]]:
     """Return a table's column names grouped by their use, such as "scans", "patients", "classes" or "unused"."""
     uses: dict[str, list[str]] = defaultdict(list)
@@ -311,14 +323,16 @@ def _uses(
             uses[role].append(table.columns[column] or f"column {column + 1}")
     for column, aspect in selection.columns.items():
         uses[f"selects scans by {aspect}"].append(table.columns[column] or f"column {column + 1}")
+    for_classes, for_one_class, for_findings = columns.CLASS_USES
     of_classes = {class_name(name) for names in marked.values() for name in names}
+    of_cases = _of_cases(table, description)
     for column, name in enumerate(table.columns):
         if class_name(name) in of_classes:
-            uses["one for each class"].append(name)
+            uses[for_one_class].append(name)
         elif name in lists.values():
-            uses["several findings in a cell, with a target for each"].append(name)
+            uses[for_findings].append(name)
         elif column in layout.targets.values():
-            uses["classes"] += [] if name in lists or name in marked else [name]
+            uses[for_classes] += [] if name in lists or name in marked else [name]
         elif column not in (*roles.values(), *selection.columns) and (name or table.values(column)):
-            uses["unused"].append(name or f"column {column + 1}")
+            uses["cases" if name in of_cases else "unused"].append(name or f"column {column + 1}")
     return {use: tuple(names) for use, names in sorted(uses.items(), key=lambda item: item[0] == "unused") if names}

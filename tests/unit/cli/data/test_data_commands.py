@@ -166,7 +166,7 @@ def test_patients_stay_together_and_declarations_carry_over(tmp_path, is_declare
         found = survey(part.folder)
         document = json.loads((part.folder / "dataset.json").read_text())
         assert (found.statistics.patients, found.statistics.cases, found.notices) == (patients, 2 * patients, [])
-        assert document["patients"] == {name: name[0] for name in part.cases}
+        assert {case.name: case.patient for case, _ in found.cases_used} == {name: name[0] for name in part.cases}
         assert (document["licence"], (part.folder / "LICENSE").read_text()) == ("CC BY", "terms")
 
 

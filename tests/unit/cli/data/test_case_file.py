@@ -1,0 +1,132 @@
+"""`fedward data check --cases` writes a table that a user can correct, and use as the declaration."""
+
+import csv
+import json
+import stat
+
+import pytest
+from tests.unit.cli.invoking import data
+from tests.unit.imaging.datasets.classified_sites import pictures, table
+from tests.unit.imaging.datasets.documented_forms import FORMS
+from tests.unit.imaging.datasets.sites import declare
+
+from fedward_cli.errors import InputError
+from fedward_imaging.datasets.case_file import case_file_of
+from fedward_imaging.datasets.cases import Exclusion
+from fedward_imaging.datasets.opening import case_reader, open_dataset
+from fedward_imaging.datasets.selection import Selection
+
+TARGETS = {"dx": ()}
+
+
+def check(root, targets=TARGETS):
+    dataset = open_dataset(root, Selection.for_check(targets=targets))
+    return dataset.check(case_reader(dataset.channels))
+
+
+def facts(checked):
+    pairs = zip(checked.dataset.declared(), checked.cases, strict=True)
+    return {
+        row.name: (row.images, row.label, row.masks, row.classes, row.patient, row.split, row.exclusion, placed.split)
+        for row, placed in pairs
+    }
+
+
+@pytest.mark.parametrize("name", FORMS)
+def test_the_file_declares_the_same_table_and_draw_for_each_documented_form(tmp_path, name):
+    form = FORMS[name]
+    before = check(form.write(tmp_path), form.targets)
+    written = case_file_of(before)
+    (tmp_path / "cases.csv").write_bytes(written.content)
+    (tmp_path / "dataset.json").write_text(json.dumps(written.description))
+
+    after = check(tmp_path, form.targets)
+
+    assert facts(after) == facts(before)
+    assert after.dataset.channels == before.dataset.channels
+    assert after.dataset.folder.labels == before.dataset.folder.labels
+
+
+@pytest.fixture
+def study(tmp_path):
+    root = pictures(tmp_path / "study", [f"{number:03}.png" for number in range(8)])
+    patients = ["007", "007", "Müller", "=1+1", "1-2", "P5", "P6", "P7"]
+    rows = [f"{number:03}.png,{patient},{'ab'[number % 2]}" for number, patient in enumerate(patients)]
+    return table(root, "\n".join(["image,patient,dx", *rows]))
+
+
+def written_rows(root):
+    """Write the table with the command, declare it as the command says, and return its rows by case."""
+    result = data("check", root, "--target", "dx", "--cases", root.parent / "table.csv")
+    (root / "dataset.json").write_text(result.stderr[result.stderr.index("{") :])
+    rows = csv.DictReader((root.parent / "table.csv").read_text("utf-8-sig").splitlines())
+    return {row["case"].removeprefix("'"): row for row in rows}
+
+
+def save_like_german_excel(root, rows):
+    with (root / "cases.csv").open("w", encoding="cp1252", newline="") as file:
+        writer = csv.DictWriter(file, list(rows["000"]), delimiter=";")
+        writer.writeheader()
+        writer.writerows(rows.values())
+
+
+def test_names_stay_text_in_a_spreadsheet_and_only_the_owner_reads_them(study):
+    before = facts(check(study))
+    rows = written_rows(study)
+    assert [row["patient"] for row in rows.values()][1:5] == ["'007", "Müller", "'=1+1", "'1-2"]
+    assert stat.S_IMODE((study.parent / "table.csv").stat().st_mode) == 0o600
+    save_like_german_excel(study, rows)
+    assert facts(check(study)) == before
+
+
+def test_corrections_take_effect_although_the_earlier_sources_remain(study):
+    (study / "test.txt").write_text("002.png\n003.png\n")
+    rows = written_rows(study)
+    rows["002"]["split"] = ""
+    rows["004"] |= {"dx": "b", "patient": "P5"}
+    rows["006"]["left_out"] = "blurred"
+    rows["007"]["split"] = "unused"
+    save_like_german_excel(study, rows)
+
+    cases = {case.name: case for case in check(study).dataset.declared()}
+
+    assert (cases["004"].classes, cases["004"].patient) == ({"dx": "b"}, "P5")
+    assert cases["002"].split == "undecided"
+    assert cases["007"].split == "unused"
+    assert {name: case.exclusion for name, case in cases.items() if case.exclusion} == {"006": Exclusion.SET_ASIDE}
+
+
+def test_a_case_is_used_once_the_cause_of_its_remark_is_gone(study):
+    (study / "labels.csv").write_text((study / "labels.csv").read_text().replace("P7,b", "P7,"))
+    rows = written_rows(study)
+    assert rows["007"]["left_out"] == "(it has no class)"
+    rows["007"]["dx"] = "a"
+    save_like_german_excel(study, rows)
+    assert not any(case.exclusion for case in check(study).dataset.declared())
+
+
+def test_opt_outs_hold_under_every_earlier_name_and_the_file_lacks_their_classes(study):
+    declare(study, patients={"005": "Weber", "006": "Okafor"})
+    (study / "opt-out.txt").write_text("Weber\n")
+    rows = written_rows(study)
+    assert rows["005"]["dx"] == "NA"
+    save_like_german_excel(study, rows)
+    (study / "opt-out.txt").write_text("Weber\nOkafor\n")
+
+    excluded = {case.name: case.exclusion for case in check(study).dataset.declared() if case.exclusion}
+
+    assert excluded == {"005": Exclusion.OPTED_OUT, "006": Exclusion.OPTED_OUT}
+
+
+def test_a_corrected_file_is_not_overwritten(study):
+    (study.parent / "table.csv").write_text("corrected")
+    with pytest.raises(InputError, match="may hold corrections"):
+        data("check", study, "--cases", study.parent / "table.csv")
+    assert (study.parent / "table.csv").read_text() == "corrected"
+
+
+def test_a_name_that_would_be_read_as_another_is_refused(tmp_path):
+    root = pictures(tmp_path / "study", [f"{kind}/{number}.0.png" for number, kind in enumerate("aabb")])
+    with pytest.raises(InputError, match="number with decimals"):
+        data("check", root, "--target", "dx", "--cases", tmp_path / "table.csv")
+    assert not (tmp_path / "table.csv").exists()
