@@ -20,11 +20,11 @@ from fedward_protocol.datasets.enrolment import Candidate, CohortFolder, Enrolme
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.lots import choose_lots, choose_lots_of_folds
-from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, seed_of_split, validation_patients
+from fedward_protocol.datasets.patient_split import seed_of_split
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.splits import Split
+from fedward_protocol.splits import Split, draw
 
 _log = logging.getLogger(__name__)
 
@@ -239,21 +239,18 @@ def _new_splits(
         return [Split.TEST if is_usable else Split.UNUSED for is_usable in are_usable]
     declared = [each.declared.split if each.declared else Split.UNDECIDED for each in cases]
 
-    def draw(groups: Sequence[str]) -> list[Split]:
-        usable = set(compress(groups, are_usable))
-        of_group = _parts_of_groups(_by_part(groups, declared), _by_part(groups, proposed), usable, job)
-        splits: list[Split] = []
-        for group, own, is_usable in zip(groups, declared, are_usable, strict=True):
-            if not is_usable or own == Split.UNUSED:
-                splits.append(Split.UNUSED)
-            elif own == Split.TEST and of_group[group] != Split.TEST:
-                # A listed test case never trains or validates, even if the job does not test it.
-                splits.append(Split.UNUSED)
-            else:
-                splits.append(of_group[group])
-        return splits
-
     data = Data.model_validate(job.plan["data"])
+    settings = data.draw_settings(seed_of_split(job.plan["seed"], data.split_seed))
+    if job.data and is_pool(job.data):
+        # A pool declares the fold that its sites have drawn.
+        settings = replace(settings, fold=None)
+
+    def draw_as(groups: Sequence[str]) -> list[Split]:
+        usable = set(compress(groups, are_usable))
+        of_groups = _declared_by_group(groups, declared, () if settings.fold else proposed, usable)
+        drawn = draw(groups, of_groups, usable, settings)
+        return [split if is_usable else Split.UNUSED for split, is_usable in zip(drawn, are_usable, strict=True)]
+
     patients = groups_of(cases)
     drawn_with = joined_groups(patients, list(map(_lot_of, cases)))
     if data.fold:
@@ -264,59 +261,52 @@ def _new_splits(
         groups = choose_lots_of_folds(patients, drawn_with, set(compress(patients, are_divided)))
     else:
         classes = [each.declared.classes if each.declared else () for each in cases]
-        groups = choose_lots(patients, drawn_with, draw, classes)
-    splits = draw(groups)
+        groups = choose_lots(patients, drawn_with, draw_as, classes)
+    splits = draw_as(groups)
     if not data.fits_split:
         return splits
     drawn = [
         DrawnPatient(each.named.patient, group, split) for each, group, split in zip(cases, groups, splits, strict=True)
     ]
-    seed = seed_of_split(job.plan["seed"], data.split_seed)
-    moves = fit_split(drawn, {*declared, *proposed}, data, job.min_cases, seed)
+    moves = fit_split(drawn, {*declared, *proposed}, data, job.min_cases, settings.seed)
     return [
         split if split == Split.UNUSED else moves.get(group, split) for group, split in zip(groups, splits, strict=True)
     ]
 
 
-def _by_part(groups: Sequence[str], splits: Sequence[Split]) -> dict[Split, set[str]]:
+def _groups_by_split(groups: Sequence[str], splits: Sequence[Split]) -> dict[Split, set[str]]:
     found: dict[Split, set[str]] = defaultdict(set)
     for group, split in zip(groups, splits, strict=False):
         found[split].add(group)
     return found
 
 
-def _parts_of_groups(
-    declared: dict[Split, set[str]], proposed: dict[Split, set[str]], usable: set[str], job: Job
-) -> dict[str, Split]:
-    """Assign each patient group to a split.
-
-    `declared` and `proposed` list the groups in each split according to the hospital and to the program. Groups that
-    are not `usable` still take part in the random draw, so that excluding one moves no other group.
-    """
-    data = job.plan["data"]
-    seed = seed_of_split(job.plan["seed"], data.get("splitSeed"))
-    validation = declared[Split.VALIDATION]
-    test = declared[Split.TEST] - validation
-    free = (declared[Split.TRAINING] | declared[Split.UNDECIDED]) - validation - test
+def _declared_by_group(
+    groups: Sequence[str], declared: Sequence[Split], proposed: Sequence[Split], usable: set[str]
+) -> list[Split]:
+    """Give all cases of a patient group the split that the hospital, or else the program, has given any of them."""
+    of_hospital = _groups_by_split(groups, declared)
+    of_program = _groups_by_split(groups, proposed)
+    validation = of_hospital[Split.VALIDATION]
+    test = of_hospital[Split.TEST] - validation
+    free = (of_hospital[Split.TRAINING] | of_hospital[Split.UNDECIDED]) - validation - test
     # A program that lists only the hospital's training cases still needs some to validate.
-    drawn = free - declared[Split.TRAINING] if validation else free
-    fold = data.get("fold")
-    if fold and not (job.data and is_pool(job.data)):  # a pool declares the fold that its sites have drawn
-        folds = Folds(free, usable, fold["count"], seed)
-        test = folds.test(fold["number"])
-        validation = validation | folds.validation(fold["number"], drawn, data["validationFraction"])
-    elif not validation and _can_keep(proposed, free & usable):
-        validation = proposed[Split.VALIDATION] & free
-    else:
-        validation = validation | validation_patients(drawn, usable, data["validationFraction"], seed)
-    fraction = data.get("testFraction")
-    if fraction and not test:
-        test = reserve_for_test(free - validation, usable, round(fraction * len(free | validation)), seed)
-    splits: dict[str, Split] = defaultdict(lambda: Split.UNUSED)
-    splits.update(dict.fromkeys(free, Split.TRAINING))
-    splits.update(dict.fromkeys(validation, Split.VALIDATION))
-    splits.update(dict.fromkeys(test if has_test(job) else (), Split.TEST))
-    return splits
+    training = of_hospital[Split.TRAINING] if validation else set()
+    if not validation and _can_keep(of_program, free & usable):
+        validation = of_program[Split.VALIDATION] & free
+        training = free
+
+    def split_of(group: str, own: Split) -> Split:
+        if group in test and own is not Split.UNUSED:
+            return Split.TEST
+        if own in (Split.TEST, Split.UNUSED):
+            # A listed test case never validates.
+            return Split.UNUSED
+        if group in validation:
+            return Split.VALIDATION
+        return Split.TRAINING if group in training else Split.UNDECIDED
+
+    return list(map(split_of, groups, declared))
 
 
 def _can_keep(proposed: dict[Split, set[str]], available: set[str]) -> bool:

@@ -5,7 +5,7 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
+from fedward_protocol.splits import reserve_for_test, validation_patients
 
 ANY_PATIENT = r"patient-\d"
 

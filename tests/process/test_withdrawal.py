@@ -21,9 +21,9 @@ from fedward_cli.records import read_result
 from fedward_node.gateway.audit_log.audit import read_records
 from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_protocol.datasets.cohort import Cohort, pseudonym
-from fedward_protocol.datasets.patient_split import validation_patients
 from fedward_protocol.files import digest_file
 from fedward_protocol.kept_models import list_models
+from fedward_protocol.splits import validation_patients
 from fedward_protocol.tensors import read_tensors, write_tensors
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]

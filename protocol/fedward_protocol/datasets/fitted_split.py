@@ -6,11 +6,10 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from fedward_protocol.datasets.patient_split import rank_for_test
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.split_sizes import SplitSizes, fit_sizes
 from fedward_protocol.plan.data import Data
-from fedward_protocol.splits import Split
+from fedward_protocol.splits import Split, rank_for_test
 
 ClassifiedCases = Iterable[tuple[str, Mapping[str, str]]]
 """For each case, its patient and its class by target."""

@@ -11,6 +11,7 @@ from fedward_protocol.networks.table import DEFAULT_PROBE
 from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, SmallestSize, is_unset
 from fedward_protocol.scores import brats
+from fedward_protocol.splits import DrawSettings
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION, TASKS_WITH_TARGETS
 
 USUAL_VALIDATION_FRACTION = 0.2
@@ -284,6 +285,17 @@ class Data(Frozen):
         It is the usual share also if these patients then train, so that both jobs have the same test patients.
         """
         return self.validation_fraction or USUAL_VALIDATION_FRACTION
+
+    def draw_settings(self, seed: int) -> DrawSettings:
+        """Return what these fields ask of a split that is drawn with `seed`."""
+        return DrawSettings(
+            seed,
+            withheld_fraction=self.withheld_from_test,
+            validates=bool(self.validation_fraction),
+            has_test=bool(self.test_share),
+            test_fraction=self.test_fraction,
+            fold=(self.fold.number, self.fold.count) if self.fold else None,
+        )
 
     @property
     def has_classes(self) -> bool:

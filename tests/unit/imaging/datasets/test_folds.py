@@ -9,8 +9,8 @@ from tests.unit.imaging.datasets.sites import nnunet, split_of
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.split import split_cases
-from fedward_protocol.datasets.patient_split import Folds, reserve_for_test, validation_patients
 from fedward_protocol.plan import Data, Fold
+from fedward_protocol.splits import DrawSettings, Folds, Split, draw, reserve_for_test, validation_patients
 
 
 def held_out(size, count):
@@ -64,3 +64,10 @@ def test_near_copies_share_a_fold_also_if_another_fold_stays_empty(tmp_path):
     splits = [split_cases(dataset.folder, [each.checked for each in cases], data, 0, copies) for data in folds]
     assert [of_case.count("test") for of_case in zip(*splits, strict=True)] == [1] * 6
     assert all(len(set(split[:3])) == 1 for split in splits)
+
+
+def test_a_patient_who_is_drawn_for_validation_has_no_case_in_training():
+    patients = ["ann", "ann", "bob", "bob"]
+    declared = [Split.TRAINING, Split.UNDECIDED] * 2
+    splits = draw(patients, declared, set(patients), DrawSettings(seed=0, withheld_fraction=0.5))
+    assert sorted([splits[:2], splits[2:]]) == [["training", "training"], ["unused", "validation"]]
