@@ -22,10 +22,12 @@ def plan_of(sites, rounds=3, metric="dice", external=()):
 class SimulatedJob:
     """Record events as the aggregator's job does; each takes a second, training a minute."""
 
-    def __init__(self, sites=("east", "north"), rounds=3, metric="dice", external=(), initial=None):
+    def __init__(self, sites=("east", "north"), rounds=3, metric="dice", external=(), initial=None, regions=None):
         self.plan, self.now, self.history = plan_of(sites, rounds, metric, external), 1_000.0, []
         if initial:
             self.plan = self.plan.model_copy(update={"model": self.plan.model.model_copy(update={"initial": initial})})
+        if regions:
+            self.plan = self.plan.model_copy(update={"data": self.plan.data.model_copy(update={"regions": regions})})
         self.restart()
         self.record(events.AttemptStarted, attempt=1, plan=self.plan.digest())
         self.record(events.ModelMade, model=self.model(0), seconds=0, shares={})

@@ -7,9 +7,11 @@ import subprocess
 from datetime import UTC, datetime
 
 import pytest
-from tests.unit.server.metrics.simulated_job import SimulatedJob
+from tests.unit.server.metrics.simulated_job import SimulatedJob, update_arrived
 
 from fedward_protocol.reasons import Reason
+from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.messages import job_status
@@ -61,6 +63,22 @@ def test_the_best_score_uses_the_jobs_metric_and_never_gets_worse():
     assert job.sample("metric", metric="val.accuracy") == pytest.approx(0.4)
     assert job.sample("best_score", metric="val.accuracy") == pytest.approx(0.7)
     assert len(job.families()["fedward_aggregator_best_score"].samples) == 1
+
+
+@pytest.mark.parametrize(("marked", "direction"), [((), 1), ((1, 0), None)])
+def test_sites_with_healthy_patients_are_ranked_only_by_the_dice_of_the_ill(marked, direction):
+    job = SimulatedJob(sites=("east",), regions={"tumour": ("tumour",)}).start()
+    sums = {"dice_present": summarise([0.8, 1.0]), "false_alarms": summarise(marked)}
+    summaries = Summaries(presence={name: each for name, each in sums.items() if each.cases}).message()
+    update = update_arrived("east", {"dice": events.Mean(sum=1.8, count=2 + sum(marked))}, at=job.now)
+    report = update.report.model_copy(update={"summaries": summaries.SerializeToString()})
+    job.take(update.model_copy(update={"report": report}))
+    job.close()
+
+    assert job.sample("site_metric", site="east", metric="dice_present") == pytest.approx(0.9)
+    assert job.sample("metric", metric="false_alarms") == (0.5 if marked else None)
+    assert job.sample("metric_direction", metric="dice_present") == 1
+    assert job.sample("metric_direction", metric="dice") == direction
 
 
 def test_each_known_metric_has_its_own_direction():
