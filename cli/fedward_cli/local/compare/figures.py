@@ -135,7 +135,8 @@ def draw_curves(curves: Sequence[Curve], metric: str) -> str:
             )
         axes.set_xlabel("steps of all sites together" if has_steps else "round")
         axes.xaxis.set_major_locator(MaxNLocator(integer=True))
-        axes.set_ylabel(f"validation {wording.title(metric)}")
+        names = {wording.curve_metric(metric, curve.run.result) for curve in curves} - {metric}
+        axes.set_ylabel(f"validation {wording.title(min(names, default=metric))}")
         axes.grid(alpha=0.3)
         axes.spines[["top", "right"]].set_visible(False)
         # Matplotlib hides a label that starts with an underscore, so the texts are set afterwards.
