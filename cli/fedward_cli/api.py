@@ -28,7 +28,7 @@ from fedward_cli.local.compare.page import PAGE
 from fedward_cli.local.compare.run_warnings import bias_notes
 from fedward_cli.local.compare.trainings import with_fold
 from fedward_cli.local.compare.variants import choose_variants
-from fedward_cli.local.evaluation import evaluation_request
+from fedward_cli.local.evaluation import evaluation_job
 from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.plan import notes
 from fedward_cli.local.request import Request
@@ -285,14 +285,16 @@ def evaluate(
     out: PathLike | None = None,
     settings: Mapping[str, object] | None = None,
     quiet: bool = False,
+    patients_of: Run | PathLike | None = None,
 ) -> Run:
-    """Score a model of a built-in task on all cases of labelled datasets, like `fedward evaluate`.
+    """Score a model of a built-in task, or a folder of masks, on labelled datasets, like `fedward evaluate`.
 
     The arguments that are not listed here are those of `run`.
 
     Args:
-        model: a run, its folder, or a bundle.
+        model: a run, its folder, a bundle, or a folder of predicted masks.
         datasets: a dataset's folder, `NAME=DIR`, or a list of these.
+        patients_of: the run on whose held-out patients the masks are scored.
 
     Raises:
         InputError: the evaluation cannot start.
@@ -301,9 +303,14 @@ def evaluate(
     paths = [datasets] if isinstance(datasets, str | os.PathLike) else list(datasets)
     if isinstance(datasets, Mapping) or not paths:
         raise InputError("datasets: takes a folder or a list of folders, such as ['data/east', 'west=scans']")
-    folder = model.folder if isinstance(model, Run) else Path(model).expanduser()
-    request = evaluation_request(folder, [os.fspath(path) for path in paths], _overrides(settings or {}, "settings"))
-    return _run_job(request.job(), None if out is None else Path(out).expanduser(), quiet=quiet)
+    overrides = _overrides(settings or {}, "settings")
+    held_out_by = None if patients_of is None else _folder_of(patients_of)
+    job = evaluation_job(_folder_of(model), [os.fspath(path) for path in paths], overrides, held_out_by)
+    return _run_job(job, None if out is None else Path(out).expanduser(), quiet=quiet)
+
+
+def _folder_of(given: Run | PathLike) -> Path:
+    return given.folder if isinstance(given, Run) else Path(given).expanduser()
 
 
 def _run_job(job: JobFile, out: Path | None, *, quiet: bool) -> Run:
@@ -466,7 +473,7 @@ def predict(
         log=Log(quiet=quiet),
     )
     with restoring_settings():
-        predictions = predict_with(model.folder if isinstance(model, Run) else Path(model).expanduser(), options)
+        predictions = predict_with(_folder_of(model), options)
     if any(each.failure for each in predictions.scans):
         raise PredictionFailedError(predictions)
     return predictions

@@ -99,7 +99,8 @@ def evaluate(
     model: Annotated[
         Path,
         typer.Argument(
-            metavar="MODEL", help="The trained model: a bundle, or the --out folder of `run`, `report` or `models get`."
+            metavar="MODEL",
+            help="A bundle, the --out folder of `run`, `report` or `models get`, or a folder of predicted masks.",
         ),
     ],
     datasets: Annotated[
@@ -115,17 +116,23 @@ def evaluate(
             "--set", metavar="FIELD=VALUE", help="Set a job field, as in --set evaluation.surfaceTolerance=2."
         ),
     ] = None,
+    patients_of: Annotated[
+        Path | None,
+        typer.Option(metavar="RUN", help="Score the masks only on this run's held-out patients, with its settings."),
+    ] = None,
 ) -> None:
-    """Evaluate a trained model on all cases of one or more labelled datasets, and write a report.
+    """Evaluate a trained model, or another tool's masks, on one or more labelled datasets, and write a report.
 
     fedward evaluate run data/east --out east-test
+
+    fedward evaluate nnunet-masks sites --patients-of run --out nnunet
 
     To compare two models, evaluate both on the same folders and pass both results to `fedward report`. Exits with 1 if
     the evaluation fails.
     """
-    from fedward_cli.local.evaluation import evaluation_request
+    from fedward_cli.local.evaluation import evaluation_job
 
-    _run_job(evaluation_request(model, datasets, overrides or ()).job(), out)
+    _run_job(evaluation_job(model, datasets, overrides or (), patients_of), out)
 
 
 def _run_job(job: JobFile, out: Path | None) -> None:

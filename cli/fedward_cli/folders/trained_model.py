@@ -71,6 +71,8 @@ def open_model(path: Path) -> TrainedModel:
     """
     model = _find(path)
     source = model.plan.model
+    if model.plan.scores_masks:
+        raise InputError(f"{path}: has the scores of a folder of masks, and no model")
     if source.script is not None:
         raise InputError(
             f"{path}: was trained by a script, and only the script has its network and preprocessing; "
@@ -91,6 +93,13 @@ def open_model(path: Path) -> TrainedModel:
     if not model.weights.is_file():
         raise InputError(f"{model.weights}: is missing; let the run finish, or copy its whole folder")
     return model
+
+
+def may_hold_model(folder: Path) -> bool:
+    """Return whether a folder is a run, a bundle or a hospital's copy of a model, complete or not."""
+    run = Folder(folder)
+    signs = (run.plan.parent, run.bundle, run.model, folder / RECEIPT, folder / DESCRIPTION, folder / _WEIGHTS)
+    return any(map(os.path.lexists, signs))
 
 
 def earlier_model(weights: Path) -> EarlierModel | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +30,7 @@ from fedward_operator.hub.planning import (
 from fedward_operator.hub.substitutes import check_substitutes
 from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import awaits_choice, violates_privacy
+from fedward_protocol.datasets.scored_masks import ScoredMasks
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
 from fedward_protocol.findings import Finding, doubt
@@ -70,6 +71,7 @@ class JobFile:
         shared_features: The folder in which the runs of a comparison share the features of their linear heads.
         omits_declared_test: Whether the folder `test` of its folder of sites is left out.
         has_own_folders: Whether the sites are folders that the user has named, and no hospitals with policies.
+        masks: What each site scores, if the job evaluates a folder of masks.
     """
 
     path: Path
@@ -91,6 +93,7 @@ class JobFile:
     shared_features: Path | None = None
     omits_declared_test: bool = False
     has_own_folders: bool = False
+    masks: Mapping[str, ScoredMasks] = field(default_factory=dict)
 
     @property
     def needs_hub(self) -> bool:

@@ -142,7 +142,8 @@ def _inheriting(loaded: JobFile) -> JobFile:
     A job with `model.auto` inherits only the classification targets here, because they are needed to read its data. Its
     other settings are chosen later, from those data.
     """
-    _check_external_sites(loaded)
+    rescored = _rescored_sites(loaded)
+    _check_external_sites(loaded, rescored)
     if (weights := loaded.weights) is None:
         return loaded
     from fedward_cli.folders.model_history import sites_that_trained
@@ -152,7 +153,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
     earlier = earlier_model(weights) if loaded.job.spec.built_in_task else None
     if earlier:
         absent = frozenset(earlier.training_sites).difference(sites_that_trained(weights))
-        earlier = replace(earlier, absent_sites=absent, has_cohorts=loaded.has_earlier_cohorts)
+        earlier = replace(earlier, absent_sites=absent, has_cohorts=loaded.has_earlier_cohorts, rescored_sites=rescored)
     loaded = _without_automatic_test(loaded, earlier)
     if earlier is None:
         return loaded
@@ -178,7 +179,26 @@ def _without_automatic_test(loaded: JobFile, earlier: EarlierModel | None) -> Jo
     return loaded if job is loaded.job else loaded.with_spec(given_fields(job.spec))
 
 
-def _check_external_sites(loaded: JobFile) -> None:
+def _rescored_sites(loaded: JobFile) -> frozenset[str]:
+    """Return the sites of an evaluation that trained its model, in runs that have recorded which patients they used."""
+    spec = loaded.job.spec
+    only_tests = spec.rounds.count == 0 and set(spec.evaluation.external_sites or ()) >= loaded.policies.keys()
+    if not (loaded.weights and only_tests and spec.built_in_task):
+        return frozenset()
+    from fedward_cli.folders.model_history import ModelHistory, sites_that_trained
+    from fedward_cli.folders.trained_model import has_cohorts
+
+    if not has_cohorts(loaded.weights):
+        return frozenset()
+    trained = ModelHistory.of(loaded.weights).folders()
+    on_cluster = {site for site, folder in sites_that_trained(loaded.weights).items() if folder is None}
+    try:
+        return frozenset(site for site, folder in loaded.data_folders().items() if folder in trained) - on_cluster
+    except InputError:  # a job for a cluster has no folders
+        return frozenset()
+
+
+def _check_external_sites(loaded: JobFile, rescored: frozenset[str]) -> None:
     """Raise InputError if an external site has the name or data folder of a site that trained `model.initial`."""
     external = loaded.job.spec.evaluation.external_sites
     if loaded.weights is None or not external:
@@ -197,7 +217,7 @@ def _check_external_sites(loaded: JobFile) -> None:
             elif site in earlier:
                 hints.append(f"if {site} has only other patients now, give it another name: {site}-new={folder}")
     try:
-        check_external_sites(loaded.job.spec, trained_by)
+        check_external_sites(loaded.job.spec, trained_by - rescored)
     except UnresolvableError as error:
         raise InputError(*(f"{loaded.path}: {finding}" for finding in error.findings), *hints) from error
 

@@ -96,8 +96,8 @@ def check_up_to_date(result: Result, folder: Folder, data: Mapping[str, Path]) -
             changes.setdefault(site, other)
     if changes:
         raise OtherRunError(
-            f"{folder.out}: contains a run on data that have changed since; choose another --out, or see its result "
-            f"with `fedward report {shlex.quote(str(folder.out))}`:",
+            f"{folder.out}: contains a run on data that have changed since; choose another --out, see its result "
+            f"with `fedward report {shlex.quote(str(folder.out))}`, or score its model again with `fedward evaluate`:",
             *(f"  {site}: {change}" for site, change in changes.items()),
         )
 

@@ -31,8 +31,9 @@ def with_held_out_sets(result: Result, folder: Folder, plan: Plan, earlier: Over
         training |= with_pooled_folders(data[name])
     sites = []
     for site in result.sites:
+        own = data[site.name]
         is_marked = site.is_external and (
-            is_held_out_set(data[site.name], training) or _repeats_training_site(folder, site.name, earlier)
+            own in training or is_held_out_set(own, training) or _repeats_training_site(folder, site.name, earlier)
         )
         sites.append(site.model_copy(update={"is_held_out_set": is_marked}))
     return result.model_copy(update={"sites": tuple(sites)})

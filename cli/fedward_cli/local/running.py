@@ -51,6 +51,7 @@ from fedward_cli.records import (
 from fedward_cli.records.class_orders import with_own_class_orders
 from fedward_cli.report import write_report
 from fedward_cli.report.findings import write_result
+from fedward_cli.report.wording import plural
 from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
@@ -189,7 +190,9 @@ class LocalRun:
         again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
         names = [site if site in plan.quorum_sites else f"{site} (test only)" for site in plan.sites]
         work = rounds if plan.rounds.count else "evaluation"
-        if plan.only_tests:
+        if plan.scores_masks:
+            work = f"scoring {plural(sum(len(each.cases) for each in self.job.masks.values()), 'mask')}"
+        elif plan.only_tests:
             work = "scoring all cases"
         scans = ", on synthetic scans" if self.is_synthetic else ""
         say(f"{plan.job.name}{again}: {work} at {listed(names)}{scans}")
@@ -207,7 +210,7 @@ class LocalRun:
         plan, say = self.attempt.plan, self.view.say
         sites = {site: self.job.data_folder(site) for site in plan.quorum_sites}
         train = extras.trainer(self.folder, self.supervisor, say, self.forkserver)
-        if plan.model.is_built_in and report:
+        if plan.model.is_built_in and report and not plan.scores_masks:
             await extras.draw_examples(self.folder, plan, sites, train)
         if (self.folder.bundle / "load.py").exists() and not plan.only_tests:
             await extras.write_checkpoint(self.folder, self.supervisor, say, self.forkserver)
@@ -234,6 +237,8 @@ class LocalRun:
             )
             hub = issue_certificates(self.folder, plan, now)
             write_job_tokens(self.folder, self.job, self.attempt, addresses.aggregator, now)
+            for site, masks in self.job.masks.items():
+                masks.write(self.folder.program(site))
             self._write(Ending("Running"))
             commands = Commands(self.folder, self.attempt, addresses, socket)
             await self._start_forkservers(commands, afterwards)

@@ -14,7 +14,7 @@ from fedward_cli.folders.model_history import sites_of_run
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.cohorts import ensure_key
-from fedward_cli.local.overlap import cohorts_of, overlap_with_ancestors, overlap_within_run
+from fedward_cli.local.overlap import Gap, cohorts_of, initial_history, overlap_with_ancestors, overlap_within_run
 from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.cohort import Cohort, Member
 from fedward_protocol.datasets.enrolment import CohortFolder
@@ -40,7 +40,7 @@ def leave_out_seen_cases(
         near_duplicates: The groups that the data check has found, with the site and the name of each case.
 
     Raises:
-        InputError: The model has seen every case of an external site.
+        InputError: The model has seen every case of an external site, or an unknown part of them.
     """
     spans_sites = any(len({site for site, _ in group}) > 1 for group in near_duplicates)
     if not (plan.model.initial or plan.evaluation.external_sites or spans_sites):
@@ -58,7 +58,10 @@ def leave_out_seen_cases(
         return
     expected = {site.name: expected_cases(site, job.min_cases[site.name]) for site in waiting}
     cohorts |= {site: Cohort(members=tuple(case.member for case in cases)) for site, cases in expected.items()}
-    seen = overlap_with_ancestors(folder, plan, cohorts).seen
+    earlier = overlap_with_ancestors(folder, plan, cohorts)
+    if Gap.NO_COHORT in earlier.gaps:
+        _refuse_training_folders(folder, job, plan)
+    seen = earlier.seen
     if may_be_private(plan.training, plan.evaluation, plan.model.script):
         # One patient's scan must not decide whether another is scored.
         seen = [each for each in seen if not each.is_near_duplicate]
@@ -79,6 +82,16 @@ def leave_out_seen_cases(
             names = listed([case.name for case in left_out], 3)
             cause = "because the model has seen their patients or scans"
             say(visible(f"note: {site}: {plural(len(left_out), 'case')} left out of the scores, {cause} ({names})"))
+
+
+def _refuse_training_folders(folder: Folder, job: JobFile, plan: Plan) -> None:
+    trained = initial_history(folder).folders()
+    for site in plan.evaluation.external_sites or ():
+        if job.data_folder(site) in trained:
+            raise InputError(
+                f"{site}: the model was trained on this dataset, and one of its runs has no record of the patients; "
+                "test it on other patients"
+            )
 
 
 def _left_out(cases: Sequence[ExpectedCase], seen: set[Member], *, is_external: bool) -> list[ExpectedCase]:

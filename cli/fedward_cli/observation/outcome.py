@@ -21,6 +21,7 @@ from fedward_cli.folders.stripping import strip_weights
 from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.observation import losses, unchanged
 from fedward_cli.observation.evaluations import (
+    Evaluations,
     departures,
     evaluations_of,
     gaps,
@@ -112,10 +113,9 @@ def result_of(
     evaluations = {}
     if model and ending.state != "Running":
         evaluations = evaluations_of(model, sites, history, has_samples=plan.compares_on_samples)
-    subgroups = tuple(subgroup_scores(plan, evaluations, thresholds))
-    scored_splits = [
-        CombinedEvaluation(split, by_name, regions, decision_rule) for split, by_name in evaluations.items()
-    ]
+    shown = _as_shown(evaluations, plan)
+    subgroups = tuple(subgroup_scores(plan, shown, thresholds))
+    scored_splits = [CombinedEvaluation(split, by_name, regions, decision_rule) for split, by_name in shown.items()]
     scores = tuple(score for scored in scored_splits for score in scored.scores())
     if regions:
         scores = with_clinical_scores_last(scores)
@@ -179,6 +179,7 @@ def result_of(
             may_lack_channels=bool(plan.training.channel_dropout),
             has_local_tensors=bool(plan.model.local),
             keeps_last_model=plan.keeps_last_model,
+            masks=str(network.args.get("folder")) if network and network.is_given_masks else "",
             is_validated_once=_is_validated_once(plan),
             sample_fraction=plan.evaluation.sample_fraction if plan.compares_on_samples else None,
         ),
@@ -228,6 +229,11 @@ def result_of(
             *unmeasured,
         ),
     )
+
+
+def _as_shown(evaluations: Evaluations, plan: Plan) -> Evaluations:
+    """Call the scores of given masks a test, because nothing shows that the sites are new to whoever made them."""
+    return {"test": evaluations["external"]} if plan.scores_masks and evaluations else evaluations
 
 
 def _with_final_accuracy(metrics: dict[str, float], scores: Iterable[Score]) -> dict[str, float]:
@@ -335,6 +341,8 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
         RefusedError: WRONG_DIGEST, the file is not the model that the aggregator announced.
         OSError: a file cannot be read or written.
     """
+    if plan.scores_masks:
+        return 0
     model = status.best if status.HasField("best") else status.latest
     source = fetched or folder.aggregator / "models" / f"{model.round:05d}.safetensors"
     if digest_file(source).digest != model.digest:

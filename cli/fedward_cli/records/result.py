@@ -168,6 +168,8 @@ class Network(Record):
     may_lack_channels: bool = False
     has_local_tensors: bool = False
     keeps_last_model: bool = Field(False, exclude_if=lambda value: not value)
+    masks: str = Field("", exclude_if=lambda value: not value)
+    """The name of the folder of masks that an evaluation has scored instead of a model."""
     is_validated_once: bool = False
     """Whether the sites validated a trained model only after the last round, and not after each round."""
     sample_fraction: float | None = Field(None, exclude_if=lambda value: value is None)
@@ -429,6 +431,11 @@ class Result(Record):
     def only_tests(self) -> bool:
         """Whether all sites were external, as in `fedward evaluate`."""
         return bool(self.sites) and all(site.is_external for site in self.sites)
+
+    @property
+    def scored_masks(self) -> str:
+        """The name of the folder of masks that was scored instead of a model; empty for any other run."""
+        return self.network.masks if self.network else ""
 
     @property
     def unfitted_sites(self) -> dict[str, int]:

@@ -318,7 +318,7 @@ def _facts(run: Run) -> dict[str, str]:
         return {
             "state": result.state,
             "model": evaluated_model(run),
-            "model's SHA-256": result.model.digest[:12] if result.model else UNKNOWN,
+            "model's SHA-256": result.model.digest[:12] if result.model and not result.scored_masks else UNKNOWN,
             "evaluated on": evaluated_datasets(result),
             "duration": wording.duration(result),
         }

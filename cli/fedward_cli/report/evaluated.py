@@ -22,6 +22,8 @@ def run_title(run: Run) -> str:
 def evaluated_model(run: Run) -> str:
     """Return the name of the run that trained the evaluated model, or else that of its job, or else its digest."""
     result = run.result
+    if result.scored_masks:
+        return f"the masks in {result.scored_masks}"
     # A cluster's job has no link to the weights, and only its owner can read a local run's link.
     with suppress(OSError, InputError):
         if origin := run_of(run.files.weights.readlink()):

@@ -53,7 +53,8 @@ def write_report(out: Path) -> Path:
     write_patients(out / TABLES / "patients.csv", report.patients)
     if (baselines := report.run.baselines) and baselines.shown:
         write_scores(out / TABLES / "baselines.csv", baselines.scores, baselines.healthy)
-    write_model_card(report)
+    if not report.run.result.scored_masks:
+        write_model_card(report)
     return path
 
 

@@ -15,7 +15,7 @@ def settings_of(run: Run) -> dict[str, str]:
     The result is empty if the plan cannot be read, as when the folder was passed on without its sub-folder `run/`.
     """
     plan = run.plan
-    if plan is None:
+    if plan is None or plan.scores_masks:  # such a plan has only what its scores need
         return {}
     unused = tuple(f"{path}." for path in unused_fields(plan))
     fields = {name: value for name, value in plan_fields(plan).items() if not f"{name}.".startswith(unused)}

@@ -314,6 +314,8 @@ def overlap_of(split: Split, result: Result) -> OverlapState | None:
 
 
 def _meaning_of_test(result: Result) -> str:
+    if result.scored_masks:
+        return "Fedward cannot tell whether the tool or reader that made the masks has learnt from these cases"
     whom = f"{result.counted}s from the training sites"
     overlap = overlap_of("test", result)
     if overlap == "found":

@@ -6,7 +6,7 @@ import itertools
 import math
 import secrets
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -146,19 +146,26 @@ def drawn_regions(item: Item) -> tuple[str, ...]:
 
 
 def unit_traits(cases: JobCases[Item], plan: Plan) -> tuple[str, ...]:
-    """Return the trait that names the unit of distances in the held-out 2D images; nothing if they differ in it.
+    """Return `traits_of_units` for the held-out cases."""
+    held_out = (*cases.validation, *cases.test)
+    return traits_of_units((item.is_in_pixels for item in held_out if isinstance(item, _Case)), plan)
+
+
+def traits_of_units(are_in_pixels: Iterable[bool], plan: Plan) -> tuple[str, ...]:
+    """Return the trait that names the unit of distances in the scored 2D images; nothing if they differ in it.
 
     Volumes are always measured in millimetres. With noisy scores, nothing exact about held-out cases may leave.
     """
     if len(plan.training.patch) != 2 or plan.evaluation.noise:
         return ()
     pixels = Trait.DISTANCES_IN_RESIZED_PIXELS if plan.training.resized_shape else Trait.DISTANCES_IN_PIXELS
-    units = {
-        pixels.value if item.is_in_pixels else Trait.DISTANCES_IN_MILLIMETRES.value
-        for item in (*cases.validation, *cases.test)
-        if isinstance(item, _Case)
-    }
+    units = {pixels.value if is_pixels else Trait.DISTANCES_IN_MILLIMETRES.value for is_pixels in are_in_pixels}
     return tuple(units) if len(units) == 1 else ()
+
+
+def has_dice_only(scan: Scan, folder: CaseTable) -> bool:
+    """Return whether a case has no mask, in a dataset whose masks have undrawn slices and so give no distances."""
+    return folder.skips_slices and scan.slices is None and scan.labels.shape[2] > 1
 
 
 def loading_bytes(cases: Sequence[Item]) -> int:
@@ -242,7 +249,7 @@ def _prepare(plan: Plan, folder: CaseTable, scan: Scan) -> Arrays:
         **_stored("image", prepared.image.numpy(), plan),
         "absent": np.array(prepared.absent, np.intp),
         # The drawn cases have no distances, so a mean would be that of the false findings in healthy scans alone.
-        "dice_only": np.array([folder.skips_slices and scan.slices is None and truth.shape[2] > 1]),
+        "dice_only": np.array([has_dice_only(scan, folder)]),
         **_stored("label", label, plan),
         "parts": parts,
         "centres": np.concatenate(centres),

@@ -37,7 +37,8 @@ def site_conflicts(spec: FederatedJobSpec, sites: Sequence[str]) -> Iterator[Con
 
 
 def _conflicts_without_training(spec: FederatedJobSpec) -> Iterator[Conflict]:
-    lacks_model = spec.built_in_task is not None and spec.model.initial is None
+    scores_masks = spec.model.network is not None and spec.model.network.is_given_masks
+    lacks_model = spec.built_in_task is not None and spec.model.initial is None and not scores_masks
     if spec.rounds.count != 0 or lacks_model:
         remedy = "add one, or test an existing model with model.initial and rounds.count: 0, as `fedward evaluate` does"
         yield _EXTERNAL, f"leaves no site that trains; {remedy}"

@@ -133,7 +133,7 @@ def configured(
     Raises:
         UnresolvableError: the datasets do not fit each other, or the fields that are set.
     """
-    check_external_sites(job.spec, earlier.training_sites if earlier else ())
+    check_external_sites(job.spec, set(earlier.training_sites) - earlier.rescored_sites if earlier else ())
     # External sites are test data, which must not shape the model.
     training_statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     capabilities = Capabilities.of_sites(versions)

@@ -35,6 +35,7 @@ class EarlierModel:
         forgotten_sites: The sites of its latest training whose data do not train in the new job. None if only their
             names are known, as on a cluster.
         has_cohorts: Whether its sites have recorded their patients' splits, as a hospital's gateway does.
+        rescored_sites: The sites that trained it, and whose held-out patients a local evaluation scores again.
     """
 
     plan: Plan
@@ -44,6 +45,7 @@ class EarlierModel:
     absent_sites: frozenset[str] = frozenset()
     forgotten_sites: tuple[str, ...] | None = None
     has_cohorts: bool = True
+    rescored_sites: frozenset[str] = frozenset()
 
     @property
     def training_sites(self) -> tuple[str, ...]:

@@ -122,6 +122,11 @@ class Plan(Frozen):
         return not self.training_sites
 
     @property
+    def scores_masks(self) -> bool:
+        """Whether the job scores a folder of masks, and so has no model."""
+        return self.model.network is not None and self.model.network.is_given_masks
+
+    @property
     def has_component_vote(self) -> bool:
         """Whether the sites vote on `training.largestComponent`.
 

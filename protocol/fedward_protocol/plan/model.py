@@ -16,6 +16,10 @@ from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_
 BATCH_NORMS = "*.bn*"
 """The pattern in `model.local` that asks for FedBN (Li et al., 2021)."""
 
+GIVEN_MASKS = "GivenMasks"
+"""Stands for the network in a local evaluation of a folder of masks. Its arguments are `folder` and `digest`."""
+_MASKS_PROGRAM = "fedward_node.trainer.programs.given_masks"
+
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """The pattern of a path in `script.include`. No part begins with a dot, so it cannot leave the program's folder."""
 
@@ -50,6 +54,10 @@ class Network(Frozen):
     def row(self) -> BuiltInNetwork:
         """The network's properties, from the table of networks."""
         return network_named(self.name)
+
+    @property
+    def is_given_masks(self) -> bool:
+        return self.name == GIVEN_MASKS
 
     def slice_axis(self, dimensions: int) -> int | None:
         """Return the axis along which a 2D network slices a volume; None for 2D images and for other networks."""
@@ -180,5 +188,7 @@ class Model(Frozen):
     @property
     def program_module(self) -> str:
         """The Python module that trains the model if the job has no script: a built-in task's, or that for bundles."""
+        if self.network and self.network.is_given_masks:
+            return _MASKS_PROGRAM
         task = self.built_in_task
         return task.program if task else BUNDLE_PROGRAM

@@ -1,8 +1,10 @@
 """Jobs from which one hospital is absent, and what each command then says. The aggregator decides; nobody trains."""
 
 import json
+import shutil
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 
 import pytest
 from tests.unit.cli.recorded_runs import recorded_run, scan_of, write_scans
@@ -14,7 +16,7 @@ from tests.unit.server.journaled_runs import Run, dice
 from fedward_cli import runs as opened
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.local.evaluation import evaluation_request
+from fedward_cli.local.evaluation import evaluation_job
 from fedward_cli.local.overlap import overlap_with_ancestors
 from fedward_cli.models.summary import describe
 from fedward_cli.observation.outcome import Ending, write_ended_job
@@ -194,13 +196,14 @@ def does_not_blame_the_labels(job, _):
     assert not {site.label_code for site in progress.sites} & set(WARNINGS)
 
 
-def takes_the_hospital_as_external_only_if_it_never_trained(job, _):
-    request = evaluation_request(job.folder.out, [f"{ABSENT}={job.data[ABSENT]}"])
+def takes_the_hospital_as_external_only_if_it_never_trained(job, out):
+    moved = shutil.copytree(job.data[ABSENT], out / "moved")
+    evaluation = partial(evaluation_job, job.folder.out, [f"{ABSENT}={moved}"])
     if job.absence.rounds:
         with pytest.raises(InputError, match=f"trained on patients of {ABSENT}"):
-            request.job()
+            evaluation()
     else:
-        assert request.job().job.spec.evaluation.external_sites == (ABSENT,)
+        assert evaluation().job.spec.evaluation.external_sites == (ABSENT,)
 
 
 def recognises_its_patients_later(job, out):

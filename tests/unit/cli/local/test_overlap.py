@@ -12,9 +12,10 @@ from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
 from fedward_cli.folders.model_history import sites_that_trained
 from fedward_cli.folders.run_cohorts import cohort_of, key_file, members_by_name
+from fedward_cli.folders.trained_model import data_folders_of
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
-from fedward_cli.local.evaluation import evaluation_request
+from fedward_cli.local.evaluation import evaluation_job
 from fedward_cli.local.held_out_sets import is_held_out_set, with_held_out_sets
 from fedward_cli.local.overlap import Gap, overlap_with_ancestors, overlap_within_run
 from fedward_cli.local.overlap_warnings import scored_after_training
@@ -76,11 +77,17 @@ def test_an_evaluation_finds_exactly_the_patients_whom_the_model_has_seen(reques
 
 
 @pytest.mark.parametrize("model", ["trained", "pooled", "continued"])
-def test_a_folder_that_trained_the_model_is_refused_under_any_name(request, model, north):
+def test_a_folder_that_trained_the_model_is_refused_under_any_name_unless_its_patients_are_recorded(
+    request, model, north
+):
     run = request.getfixturevalue(model)
     run.model.touch()
+    assert evaluation_job(run.out, [f"west={north}"]).job.spec.evaluation.external_sites == ("west",)
+
+    for site in data_folders_of(run):
+        shutil.rmtree(run.trainer(site))
     with pytest.raises(InputError, match="so that site is not external"):
-        evaluation_request(run.out, [f"west={north}"]).job()
+        evaluation_job(run.out, [f"west={north}"])
 
 
 def record_absence(run, **of_site):
@@ -105,7 +112,7 @@ def test_a_model_has_not_seen_the_training_patients_of_a_site_that_did_not_train
 ):
     record_absence(trained, **of_site)
 
-    assert evaluation_request(trained.out, [f"north={north}"]).job().job.spec.evaluation.external_sites == ("north",)
+    assert evaluation_job(trained.out, [f"north={north}"]).job.spec.evaluation.external_sites == ("north",)
     assert evaluate(trained, east)[0].keys() == seen
 
 
@@ -113,7 +120,7 @@ def test_a_site_that_never_trained_is_external_to_the_report_of_a_cluster(traine
     record_absence(trained)
     trained.attempt.unlink()
 
-    assert evaluation_request(trained.out, [f"north={north}"]).job().job.spec.evaluation.external_sites == ("north",)
+    assert evaluation_job(trained.out, [f"north={north}"]).job.spec.evaluation.external_sites == ("north",)
 
 
 @pytest.mark.parametrize(("last_round", "sites"), [(0, {"south"}), (2, {"north", "south"})])

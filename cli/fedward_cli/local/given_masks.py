@@ -1,0 +1,199 @@
+"""Build the job with which `fedward evaluate` scores a folder of masks instead of a model.
+
+It is an evaluation like any other, so that its scores, its report and its pairing with a run follow the same rules.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from fedward_autoconfig.programs import configure_program
+from fedward_autoconfig.spec.draft import ConfigurationError
+from fedward_cli.errors import InputError
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.loading import load_job
+from fedward_cli.jobs.overrides import Override
+from fedward_cli.report.paired.cases import held_out_cases
+from fedward_cli.report.wording import plural
+from fedward_cli.runs import Run
+from fedward_imaging.cpu import reading_threads
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.opening import case_reader, open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.segmentation.given_masks import DECLARE_LABELS, MaskFolder
+from fedward_imaging.survey.site import survey
+from fedward_protocol.datasets.pools import case_key
+from fedward_protocol.datasets.scored_masks import ScoredMasks
+from fedward_protocol.files import digest_file
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.model import GIVEN_MASKS
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
+from fedward_protocol.tasks import SEGMENTATION
+from fedward_protocol.text import listed
+
+_SETTINGS_OF_SCORES = {
+    "data": {"format", "modalities", "regions", "patient_pattern"},
+    "training": {"patch", "resize", "picture_size", "activation", "channel_dropout"},
+    "evaluation": {"surface_tolerance", "subgroups", "max_metrics"},
+}
+"""The fields of a run's plan that decide what its scores mean, such as the pixels in which distances are measured."""
+_UNUSED_PATCH = 32
+
+
+def masks_job(
+    path: Path, folders: Mapping[str, Path], overrides: Sequence[str | Override], patients_of: Path | None
+) -> JobFile:
+    """Return the job that scores the masks in `path` against the datasets in `folders`.
+
+    Args:
+        patients_of: A run whose held-out patients are scored, with its settings. Without it, all cases are.
+
+    Raises:
+        InputError: A dataset cannot be read, a case has no mask, or the masks' label values are not known.
+    """
+    try:
+        masks = MaskFolder(path.absolute())
+    except RefusedError as error:
+        raise InputError(f"{path}: {error}") from error
+    if masks.is_empty:
+        raise InputError(f"No trained model and no masks found in {path}.")
+    wanted = None
+    if patients_of:
+        run = Run.open(patients_of)
+        spec = _settings_of(run)
+        wanted = _held_out_by(run, folders)
+        folders = {site: folder for site, folder in folders.items() if site in wanted}
+    else:
+        spec = _settings_from_data(folders)
+
+    def load(arguments: Mapping[str, str]) -> JobFile:
+        network = {"name": GIVEN_MASKS, "args": arguments}
+        external = Override("evaluation.externalSites", sorted(folders), "DATASET")
+        given = spec | {"model": {"network": network}, "rounds": {"count": 0}}
+        return load_job(None, [external, *overrides], folders, spec=given)
+
+    plan = load({}).plan()
+    sites = {site: _Site.open(site, folder, plan) for site, folder in folders.items()}
+    _check_labels(masks, sites)
+    found = {name: _masks_at(masks, site, wanted[name] if wanted else None) for name, site in sites.items()}
+    _check_one_case_each(found)
+    scored = {site: ScoredMasks(folder=masks.root, cases=frozenset(map(case_key, own))) for site, own in found.items()}
+    return replace(load({"folder": masks.root.name, "digest": _digest(masks, found)}), masks=scored)
+
+
+def _settings_of(run: Run) -> dict[str, Any]:
+    if run.plan is None or run.plan.model.built_in_task is not SEGMENTATION:
+        raise InputError(f"--patients-of {run.folder}: is no local run of the built-in segmentation")
+    settings = run.plan.model_dump(mode="json", by_alias=True, include=_SETTINGS_OF_SCORES, exclude_none=True)
+    return settings | {"data": settings["data"] | {"dataset": "data"}}
+
+
+def _held_out_by(run: Run, folders: Mapping[str, Path]) -> dict[str, set[str]]:
+    """Return the names of the cases that a run has held out, for each site that has the same folder or name."""
+    by_folder = {folder.resolve(): site for site, folder in folders.items()}
+    wanted = defaultdict(set)
+    for key, case in held_out_cases(run).items():
+        site = by_folder.get(key.data.resolve(), case.site)
+        if site in folders:
+            wanted[site].add(key.case)
+    if not wanted:
+        raise InputError(f"--patients-of {run.folder}: has scored no held-out patient of {listed(folders)}")
+    return wanted
+
+
+def _settings_from_data(folders: Mapping[str, Path]) -> dict[str, Any]:
+    """Choose the channels and regions as an automatic job does."""
+    statistics = {}
+    for site, folder in folders.items():
+        try:
+            surveyed = survey(folder, task=SEGMENTATION, threads=reading_threads(), min_cases=1, is_external=True)
+        except RefusedError as error:
+            raise InputError(f"{site}: {error}") from error
+        if surveyed.statistics is None:
+            raise InputError(f"{site} has no usable data; for details run: fedward data check {folder}")
+        statistics[site] = surveyed.statistics
+    try:
+        spec = configure_program(statistics, {"data": {"dataset": "data"}}).spec
+    except ConfigurationError as error:
+        raise InputError(str(error)) from error
+    dimensions = len(next(iter(statistics.values())).spacing)
+    return {**spec, "training": {"patch": [_UNUSED_PATCH] * dimensions}}
+
+
+@dataclass(frozen=True, slots=True)
+class _Site:
+    """A dataset's usable cases, those of them that it declares as its test, and the values of its labels."""
+
+    name: str
+    cases: Sequence[Case]
+    declared_test: set[str]
+    labels: Mapping[str, frozenset[int]]
+
+    @classmethod
+    def open(cls, name: str, folder: Path, plan: Plan) -> _Site:
+        try:
+            dataset = open_dataset(folder, Selection.for_job(plan, is_external=True))
+            checked = dataset.check(case_reader(dataset.channels, reading_threads()))
+            declared_test = {case.name for case in dataset.declared() if case.split is Split.TEST}
+        except RefusedError as error:
+            raise InputError(f"{name}: {error}") from error
+        cases = [each.case for each in checked.cases if each.split is Split.TEST]
+        return cls(name, cases, declared_test & {case.name for case in cases}, dataset.folder.labels)
+
+
+def _check_labels(masks: MaskFolder, sites: Mapping[str, _Site]) -> None:
+    """Refuse masks that could number their labels in more than one way."""
+    if masks.labels:
+        return
+    values: dict[str, frozenset[int]] = {}
+    for site in sites.values():
+        if len(site.labels) > 1 and any(case.masks for case in site.cases):
+            raise InputError(f"{site.name} has a file for each label, and so no label values; {DECLARE_LABELS}")
+        for label, own in site.labels.items():
+            if values.setdefault(label, own) != own and len(site.labels) > 1:
+                raise InputError(f"the datasets give {label} different values; {DECLARE_LABELS}")
+
+
+def _masks_at(masks: MaskFolder, site: _Site, wanted: set[str] | None) -> dict[str, Path]:
+    """Return the mask of each case to score. A tool may write none where it finds nothing, so none may be missing."""
+    found = {case.name: masks.mask_of(site.name, case) for case in site.cases if wanted is None or case.name in wanted}
+    present = {name: path for name, path in found.items() if path}
+    if present and (len(present) == len(found) or (wanted is None and present.keys() == site.declared_test)):
+        return present
+    if not found:
+        raise InputError(f"{site.name}: has none of the cases to score")
+    missing = [name for name in found if name not in present]
+    remedy = "Add a mask that is named like each case, and an empty one where nothing was found."
+    if wanted is None:
+        remedy += " To score only the test patients of a run, add --patients-of RUN."
+    raise InputError(
+        f"{site.name}: {masks.root} has no mask for {len(missing)} of {plural(len(found), 'case')} "
+        f"({listed(missing, 3)}). {remedy}"
+    )
+
+
+def _check_one_case_each(found: Mapping[str, Mapping[str, Path]]) -> None:
+    owners: dict[Path, str] = {}
+    for site, own in found.items():
+        for case, path in own.items():
+            owner = f"{case} of {site}"
+            if owners.setdefault(path, owner) != owner:
+                raise InputError(
+                    f"{path}: could be the mask of {owners[path]} or of {owner}; name each mask like its case, and "
+                    "put those of each dataset into a folder with the dataset's name"
+                )
+
+
+def _digest(masks: MaskFolder, found: Mapping[str, Mapping[str, Path]]) -> str:
+    """Return a digest of the masks. It is part of the plan, so that changed masks never get the earlier scores."""
+    digest = hashlib.sha256(ascii({name: sorted(values) for name, values in masks.labels.items()}).encode())
+    for site, own in sorted(found.items()):
+        for case, path in sorted(own.items()):
+            digest.update(f"{site}/{case_key(case)}".encode() + digest_file(path).digest)
+    return digest.hexdigest()

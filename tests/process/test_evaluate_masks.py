@@ -1,0 +1,136 @@
+"""`fedward evaluate` scores another tool's masks, and the held-out patients of a site that has trained."""
+
+import csv
+import json
+import shutil
+
+import nibabel as nib
+import numpy as np
+import pytest
+from PIL import Image
+from tests.e2e.lesion_pictures import draw
+from tests.process.in_process import fedward
+from tests.unit.cli import trained_models as models
+
+from fedward_cli import api
+from fedward_cli.errors import InputError
+from fedward_cli.local.evaluation import evaluation_job
+from fedward_cli.records import read_result
+
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("segmentation_server")]
+
+
+def save(path, values):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if path.suffix == ".png":
+        Image.fromarray(values.astype(np.uint8)).save(path)
+    else:
+        nib.save(nib.Nifti1Image(values.astype(np.int16), np.diag([-1.0, 1.0, 2.0, 1.0])), path)
+
+
+def write_site(folder, numbers):
+    for number in numbers:
+        picture, lesion = draw(number)
+        save(folder / f"images/case{number}.png", picture)
+        save(folder / f"masks/case{number}.png", 255 * lesion)
+    return folder
+
+
+def shifted(number):
+    return np.roll(draw(number)[1], 1 + number % 3, axis=0)
+
+
+def write_masks(folder, numbers):
+    """Write the masks of a tool that is a little off, as zeros and ones."""
+    for number in numbers:
+        save(folder / f"case{number}.png", shifted(number))
+    return folder
+
+
+def case_rows(out, site):
+    with (out / f"run/trainers/{site}/cases.csv").open(encoding="utf-8-sig") as file:
+        return {row["case"]: row for row in csv.DictReader(file)}
+
+
+def overall(out, metric="dice"):
+    scores = read_result(out).scores
+    (score,) = (each for each in scores if (each.metric, each.site, each.label) == (metric, "", ""))
+    return score
+
+
+def test_masks_are_paired_with_a_run_and_corrected_ground_truth_is_scored_again(tmp_path):
+    north = write_site(tmp_path / "north", range(10))
+    run, tool = tmp_path / "run", tmp_path / "tool"
+    settings = ["model.network={name: UNet, args: {channels: [4, 8], strides: [2]}}", "training.localSteps=1"]
+    options = ["--rounds=1", "--test-fraction=0.4", *(f"--set={each}" for each in settings)]
+    fedward("run", f"--site=north={north}", *options, "--out", run)
+    tested = [int(case[4:]) for case, row in case_rows(run, "north").items() if row["split"] == "test"]
+    masks = write_masks(tmp_path / "nnunet", range(10))
+
+    printed = fedward("evaluate", masks, north, "--patients-of", run, "--out", tool)
+
+    expected = np.mean([models.dice(shifted(number), draw(number)[1]) for number in tested])
+    score = overall(tool)
+    assert (score.split, score.cases, score.value) == ("test", 4, pytest.approx(expected, abs=1e-4))
+    assert "external" not in printed.lower()
+    assert not {"model.safetensors", "bundle", "model-card.md"} & {path.name for path in tool.iterdir()}
+    assert "no model" in fedward("predict", tool, north / "images", "--out", tmp_path / "labels", code=2)
+    own = np.mean([float(case_rows(run, "north")[f"case{number}"]["dice"]) for number in tested])
+    assert f"{expected - own:+.3f}" in fedward("report", run, tool)
+
+    save(masks / f"case{tested[0]}.png", draw(tested[0])[1])
+    assert "different settings" in fedward("evaluate", masks, north, "--patients-of", run, "--out", tool, code=2)
+
+    for number in tested:
+        save(north / f"masks/case{number}.png", 255 * shifted(number))
+    assert "Held-out test" in fedward("evaluate", run, north, "--out", tmp_path / "again")
+    assert case_rows(tmp_path / "again", "north").keys() == {f"case{number}" for number in tested}
+
+
+def test_volumes_are_scored_by_the_names_of_the_labels_that_their_folder_declares(tmp_path):
+    site, masks = tmp_path / "site", tmp_path / "masks"
+    truth = np.zeros((16, 16, 8), int)
+    truth[2:10, 2:10, 2:6] = 1
+    truth[11:15, 11:15, 2:4] = 2
+    predicted = np.zeros_like(truth)
+    predicted[2:10, 2:6, 2:6] = 2  # half of the liver
+    predicted[11:15, 11:15, 2:4] = 1
+    for number in range(3):
+        scan = np.random.default_rng(number).normal(100, 9, truth.shape) + 50 * truth
+        save(site / f"imagesTr/c{number}_0000.nii.gz", scan)
+        save(site / f"labelsTr/c{number}.nii.gz", truth)
+        save(masks / f"c{number}.nii.gz", predicted)
+    described = {"channel_names": {"0": "MRI"}, "file_ending": ".nii.gz"}
+    (site / "dataset.json").write_text(json.dumps(described | {"labels": {"background": 0, "liver": 1, "spleen": 2}}))
+    (masks / "dataset.json").write_text(json.dumps(described | {"labels": {"background": 0, "spleen": 1, "liver": 2}}))
+
+    api.evaluate(masks, site, out=tmp_path / "out", quiet=True)
+
+    row = case_rows(tmp_path / "out", "site")["c0"]
+    assert (float(row["dice_liver"]), float(row["dice_spleen"])) == pytest.approx((2 / 3, 1), abs=1e-4)
+    assert float(row["hd95_liver"]) == pytest.approx(4)
+
+    (masks / "dataset.json").unlink()
+    save(masks / "c1.nii.gz", 3 * predicted)
+    assert "c1.nii.gz: has the value 3" in fedward("evaluate", masks, site, "--out", tmp_path / "unnamed", code=1)
+
+
+def test_a_missing_mask_is_never_left_out_unless_the_masks_are_those_of_the_declared_test(tmp_path):
+    north = write_site(tmp_path / "north", range(6))
+    masks = write_masks(tmp_path / "masks", range(4, 6))
+    with pytest.raises(InputError, match=r"no mask for 4 of 6 cases .*--patients-of"):
+        evaluation_job(masks, [str(north)])
+
+    (north / "split.json").write_text(json.dumps({"test": ["case4", "case5"]}))
+    assert len(evaluation_job(masks, [str(north)]).masks["north"].cases) == 2
+
+
+def test_sites_with_the_same_names_need_a_subfolder_each(tmp_path):
+    sites = [str(write_site(tmp_path / name, range(3))) for name in ("north", "south")]
+    flat = write_masks(tmp_path / "flat", range(3))
+    with pytest.raises(InputError, match="could be the mask of case0 of north or of case0 of south"):
+        evaluation_job(flat, sites)
+
+    for name in ("north", "south"):
+        shutil.copytree(flat, tmp_path / "masks" / name)
+    assert evaluation_job(tmp_path / "masks", sites).masks.keys() == {"north", "south"}
