@@ -55,22 +55,17 @@ def title_of(path: Path) -> str:
 
 def documents_among(root: Path, files: Iterable[Path]) -> list[Path]:
     """Return the files that may hold a list of cases, without the opt-outs and the files of single cases."""
+    images = []
     lists = []
-    image_titles = set()
     for path in files:
         if ending_of(path.name):
-            image_titles.add(title_of(path))
-        elif _may_hold_list(path):
+            images.append(path)
+        elif _may_hold_list(path) and not may_be_opt_out_list(relative_path(root, path)):
             lists.append(path)
-    documents = []
-    for path in lists:
-        if title_of(path) in image_titles and re.search(r"\d", path.name):
-            # It describes the image of the same name, as case_7.json does beside case_7.png.
-            continue
-        if may_be_opt_out_list(relative_path(root, path)):
-            continue
-        documents.append(path)
-    return documents
+    numbered = {path for path in lists if re.search(r"\d", path.name)}
+    image_titles = set(map(title_of, images)) if numbered else set()
+    # A file such as case_7.json describes only the image case_7.png beside it.
+    return [path for path in lists if not (path in numbered and title_of(path) in image_titles)]
 
 
 def _may_hold_list(path: Path) -> bool:

@@ -126,6 +126,11 @@ class TableFile:
         self._content = _read_content(path)
         self._tables: dict[tuple[str, Row], Table] = {}
 
+    @property
+    def text(self) -> str:
+        """The file's whole text; empty for a workbook."""
+        return self._content if isinstance(self._content, str) else ""
+
     def parse(self, is_known: Callable[[str], bool]) -> Table:
         """Return the table. `is_known` accepts the names of expected columns, which tell the header from a title.
 

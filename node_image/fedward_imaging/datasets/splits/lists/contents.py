@@ -117,6 +117,16 @@ def read_document(path: Path, clue: re.Pattern[str] | None = None) -> Document:
         raise UnreadableError from error
 
 
+def table_document(text: str, ending: str, clue: re.Pattern[str] | None = None) -> Document:
+    """Return the result of `read_document` for a plain table whose text is known."""
+    if clue and not clue.search(text.lower()):
+        return Document()
+    try:
+        return _in_text(text, ending)
+    except (ValueError, RecursionError) as error:
+        raise UnreadableError from error
+
+
 def read_plain_text(path: Path) -> str:
     """Return the text of a file in any usual encoding, or raise an `UnreadableError`."""
     # A remark in another encoding must not hide the names.

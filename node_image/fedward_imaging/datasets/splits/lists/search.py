@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from pathlib import Path
@@ -23,16 +24,18 @@ from fedward_imaging.datasets.splits.lists.contents import (
     UnreadableError,
     json_document,
     read_document,
+    table_document,
     words_in,
 )
 from fedward_imaging.datasets.splits.lists.listings import Listing, Wording, is_plain_name, listings_in
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.table import is_named_labels
+from fedward_imaging.datasets.tables.table import TableFile, is_named_labels
 from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+from fedward_protocol.reasons import RefusedError
 from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 
 _WHOLE_TABLE = "meta.csv"
@@ -161,6 +164,10 @@ class _Search:
             return json_document({key: own for key, own in self._description.document.items() if key not in settings})
         name = self._name(path).name
         is_named = split_of(name) or split_names.mentions_split(name) or self._column or self._description.split_from
+        if path.suffix.lower() in TEXT_TABLES:
+            with suppress(RefusedError, UnreadableError):  # a damaged table is still searched as far as it goes
+                text = self._snapshot.read(TableFile, path).text
+                return table_document(text, format_of(path), None if is_named else _CLUE)
         return self._snapshot.read(_read, path, not is_named)
 
     def _name(self, path: Path) -> Path:
