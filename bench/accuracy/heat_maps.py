@@ -24,7 +24,7 @@ from fedward_cli import api
 from fedward_cli.folders.trained_model import TrainedModel, open_model
 from fedward_imaging import outlines
 from fedward_imaging.classification.predictor import Predictor
-from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_imaging.datasets.inputs import find_scans
 from fedward_protocol.classifier import classes_of
 
 TRAINED_OF_EACH_KIND = 16

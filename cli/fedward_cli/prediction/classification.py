@@ -30,7 +30,7 @@ from fedward_cli.prediction.writer import Writer, settings_of
 from fedward_cli.records.result import ClassifiedTarget
 from fedward_cli.report.thresholds import RULE, tabulated, threshold_table
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.unlabelled import with_distinct_names
+from fedward_imaging.datasets.inputs import with_distinct_names
 from fedward_protocol import classifier
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Target

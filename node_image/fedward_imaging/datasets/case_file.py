@@ -10,12 +10,12 @@ from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, Exclusion
-from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_list import mask_files
 from fedward_imaging.datasets.legend.resolve import declaration_of
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.opened import CheckedDataset
 from fedward_imaging.datasets.refusals import ExplainedError
+from fedward_imaging.datasets.regions import RELEASES
 from fedward_imaging.datasets.splits.patients import has_declared_patient
 from fedward_imaging.datasets.tables import case_columns, columns
 from fedward_imaging.datasets.tables.case_columns import CASE_COLUMNS, LABEL_MAP, NAME_SEPARATOR, is_case_column, remark

@@ -3,23 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Labels, LesionLabels, Volume
-from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
-from fedward_imaging.datasets.discovery.segmented import find_cases
-from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
+from fedward_imaging.datasets.cases import IGNORE, Case, Labels, LesionLabels
+from fedward_imaging.datasets.discovery.masked import find_cases
 from fedward_imaging.datasets.legend.inference import FOREGROUND
-from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.unopened import is_present
-from fedward_protocol.findings import Code, SiteFinding
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
@@ -55,56 +50,6 @@ def find_masks(snapshot: Snapshot) -> CaseTable:
         return find_cases(snapshot)
     except RefusedError as refused:
         raise RefusedError(refused.reason, f"data.lesion needs masks: {refused.cause}", refused.remedy) from refused
-
-
-def find_separate_masks(
-    root: Path, files: Sequence[Path], scans: Sequence[Case], series: Mapping[str, str], predicted: Labels
-) -> CaseTable:
-    """Return the masks among the `files` of a folder without scans as a dataset, each with the images of its scan.
-
-    `series` is as in `pair_separate_masks`. `predicted` has the labels of a segmentation that wrote the masks.
-
-    Raises:
-        RefusedError: The folder has no mask, or its dataset.json is invalid.
-    """
-    if not predicted and (declared := declared_dataset(root, scans)):
-        return declared
-    masks = tuple(Case(str(path), {}, Volume(path)) for path in files if ending_of(path.name))
-    if not masks:
-        raise RefusedError(Reason.LABEL_MISSING, "has no mask", "expected NIfTI, NRRD, MetaImage, PNG or TIFF")
-    # All masks count, because those of the given scans alone might lack the lesion and show only an organ.
-    folder = masks_without_scans(root, masks, files, predicted)
-    by_path = {mask.files[0]: mask for mask in folder.cases}
-    paired = []
-    found = pair_separate_masks(root, list(by_path), scans, series, are_predicted=bool(predicted))
-    for scan in found:
-        assert scan.label is not None
-        mask = by_path[scan.label.path]
-        assert mask.label is not None
-        paired.append(replace(mask, images=scan.images, label=replace(mask.label, further=scan.label.further)))
-    notices = folder.notices
-    if loose := loose_pairs(root, [scan for scan in found if scan.name not in series]):
-        # Unlike the two folders of a dataset, these may have nothing in common but their numbering.
-        image, label = loose[0]
-        message = (
-            f"masks were paired with scans by a part of their names, such as {label.relative_to(root)} with "
-            f"{image.name}; check that these masks were drawn on these scans"
-        )
-        notices += (SiteFinding.of(Code.LABELS_ASSUMED, len(loose), message, ""),)
-    return replace(folder, cases=tuple(paired), notices=notices)
-
-
-def masks_without_scans(root: Path, masks: Sequence[Case], files: Sequence[Path], known: Labels) -> CaseTable:
-    """Return masks as a dataset. Unless its labels are `known`, a dataset.json in or above `root` may name them."""
-    folder = CaseTable(Snapshot(root), PAIRS_FORMAT, tuple(masks), (), known)
-    if known:
-        return folder
-    declared = next(filter(is_present, (root / DESCRIPTION, root.parent / DESCRIPTION)), None)
-    description = read_description(declared) if declared else Description(root)
-    found = read_legends(description, files, masks, description.labels, PAIRS_FORMAT)
-    return replace(
-        folder, cases=tuple(found.cases), labels=found.labels, named_by=found.named_by, notices=found.findings
-    )
 
 
 def with_masks(cases: Sequence[Case], segmented: CaseTable, lesion: str) -> list[Case]:

@@ -10,6 +10,7 @@ Checks, inspections, the built-in tasks and researchers' programs all come this 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,14 +19,18 @@ from fedward_imaging.datasets.cases import Case, Exclusion, T
 from fedward_imaging.datasets.common_grid import declared_grid_channel
 from fedward_imaging.datasets.declared_files import read_declared_files
 from fedward_imaging.datasets.description import invalid
+from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
-from fedward_imaging.datasets.discovery.segmented import find_cases
-from fedward_imaging.datasets.opened import CheckedDataset, Dataset, Reader, find_folder
+from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.opened import CheckedDataset, Dataset, Reader
 from fedward_imaging.datasets.pooled import open_pool
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient
+from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient, with_common_patients
 from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
+from fedward_imaging.datasets.tables.table import is_table
+from fedward_imaging.datasets.tables.table_search import has_table
+from fedward_imaging.datasets.tasks import find_table
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
 from fedward_imaging.datasets.voxels.recorded_checks import Measure, check_changed
 from fedward_imaging.datasets.voxels.scans import Scan
@@ -42,8 +47,11 @@ __all__ = [
     "CheckedDataset",
     "Dataset",
     "Reader",
+    "classes_beside",
     "declared_grid_channel",
+    "has_declared_patient",
     "has_no_labels",
+    "with_common_patients",
     "open_dataset",
     "open_without_labels",
     "notices_for_program",
@@ -63,7 +71,7 @@ def open_dataset(root: Path, selection: Selection) -> Dataset:
     """
     if is_pool(root):
         return open_pool(root, selection)
-    found = find_folder(root, selection)
+    found = find_table(root, selection)
     with phase("finding the patients"):
         return Dataset(found, selection)
 
@@ -171,3 +179,21 @@ def case_reader(channels: Sequence[str], threads: int = 1) -> Reader[Case]:
     """Return a `recorded_reader` that keeps each usable case itself, for a caller that reads a few of them later."""
     read: Reader[Case] = recorded_reader(channels, threads)
     return lambda folder: [replace(each, kept=each.case) if each.is_usable else each for each in read(folder)]
+
+
+def classes_beside(snapshot: Snapshot) -> CaseTable | None:
+    """Read a dataset that has masks a second time, as a classification dataset, to find the classes of its cases.
+
+    Return None if it has no table of labels and its dataset.json declares no targets.
+
+    Raises:
+        RefusedError: its labels.csv is invalid.
+    """
+    files = snapshot.files
+    if has_table(files):
+        return find_classified(snapshot)
+    if any(map(is_table, files)) or snapshot.description.targets:
+        with suppress(RefusedError):
+            folder = find_classified(snapshot)
+            return folder if folder.table or folder.description.targets else None
+    return None

@@ -17,6 +17,12 @@ from fedward_protocol.datasets.labels import ALL_REGIONS_UNDRAWN, label_name
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
+BRATS_CHANNELS = ("t1c", "t1n", "t2w", "t2f")
+_BRATS_2018: Labels = {"core": frozenset({1}), "oedema": frozenset({2}), "enhancing": frozenset({4})}
+# BraTS 2024 adds the resection cavity, which is no part of the tumour.
+_BRATS_2023: Labels = {**_BRATS_2018, "enhancing": frozenset({3}), "cavity": frozenset({4})}
+RELEASES = {"brats2018": _BRATS_2018, "brats2021": _BRATS_2018, "brats2023": _BRATS_2023}
+"""The labels of each release of BraTS, by its `data.format`."""
 BRATS_REGIONS = {
     "wt": ("whole tumour", "oedema", "core", "enhancing"),
     "tc": ("tumour core", "core", "enhancing"),

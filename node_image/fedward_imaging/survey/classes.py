@@ -5,21 +5,15 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.patients import with_common_patients
-from fedward_imaging.datasets.tables.table import is_table
-from fedward_imaging.datasets.tables.table_search import has_table
+from fedward_imaging.datasets.opening import with_common_patients
 from fedward_protocol.datasets.classes import PRESENT, class_name
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import ClassStatistics, TargetStatistics
 from fedward_protocol.findings import Code, SiteFinding
-from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
 
 _PLAIN_TARGETS = re.compile("label|class|target|category|diagnosis|finding|grade|stage|subtype")
@@ -56,24 +50,6 @@ def without_rare_findings(
         return _may_be_named(_by_class(target, members).get(PRESENT, []), min_cases)
 
     return tuple(target for target in targets if target not in folder.findings or may_be_named(target))
-
-
-def classes_beside(snapshot: Snapshot) -> CaseTable | None:
-    """Read a dataset that has masks a second time, as a classification dataset, to find the classes of its cases.
-
-    Return None if it has no table of labels and its dataset.json declares no targets.
-
-    Raises:
-        RefusedError: its labels.csv is invalid.
-    """
-    files = snapshot.files
-    if has_table(files):
-        return find_classified(snapshot)
-    if any(map(is_table, files)) or snapshot.description.targets:
-        with suppress(RefusedError):
-            folder = find_classified(snapshot)
-            return folder if folder.table or folder.description.targets else None
-    return None
 
 
 def classes_beside_masks(folder: CaseTable, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:

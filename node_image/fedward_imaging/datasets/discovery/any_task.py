@@ -14,7 +14,7 @@ from fedward_imaging.datasets.discovery.case_tables import lists_masks
 from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.discovery.mask_content import content_of, mask_kinds
-from fedward_imaging.datasets.discovery.segmented import find_cases
+from fedward_imaging.datasets.discovery.masked import find_cases
 from fedward_imaging.datasets.refusals import (
     ExplainedError,
     OfferedDescription,

@@ -13,22 +13,16 @@ from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Labels, Volume
 from fedward_imaging.datasets.files import distinct_images
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.regions import BRATS_CHANNELS, RELEASES
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.findings import Code, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 
-BRATS_CHANNELS = ("t1c", "t1n", "t2w", "t2f")
-
 _FILE = re.compile(r"(.+)([-_])(t1ce|t1c|t1gd|t1n|t1w|t1|t2w|t2f|t2|flair|seg)", re.IGNORECASE | re.DOTALL)
-_BRATS_2018: Labels = {"core": frozenset({1}), "oedema": frozenset({2}), "enhancing": frozenset({4})}
-# BraTS 2024 adds the resection cavity, which is no part of the tumour.
-_BRATS_2023: Labels = {**_BRATS_2018, "enhancing": frozenset({3}), "cavity": frozenset({4})}
 # The core is non-enhancing tumour (2) and cyst (3).
 _CHILDREN: Labels = {"enhancing": frozenset({1}), "core": frozenset({2, 3}), "oedema": frozenset({4})}
-
-RELEASES = {"brats2018": _BRATS_2018, "brats2021": _BRATS_2018, "brats2023": _BRATS_2023}
 
 
 def find_brats(snapshot: Snapshot, wanted: str, declared: Labels) -> CaseTable | None:

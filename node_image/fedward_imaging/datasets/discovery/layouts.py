@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import LISTED_FORMATS
-from fedward_imaging.datasets.discovery.brats import RELEASES, find_brats
+from fedward_imaging.datasets.discovery.brats import find_brats
 from fedward_imaging.datasets.discovery.listed import find_listed
 from fedward_imaging.datasets.discovery.masks import find_masks
+from fedward_imaging.datasets.regions import RELEASES
 from fedward_imaging.datasets.snapshot import Snapshot
 
 

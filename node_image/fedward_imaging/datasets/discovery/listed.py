@@ -13,10 +13,10 @@ from typing import Any
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Labels, Volume
 from fedward_imaging.datasets.description import NEEDED, TEST_KEYS, VALIDATION_KEYS, Description, invalid, whole_number
-from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.masks import with_masks
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.regions import BRATS_CHANNELS
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, same_format
 from fedward_protocol.findings import Code, SiteFinding, finding_about

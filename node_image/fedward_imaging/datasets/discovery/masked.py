@@ -11,8 +11,8 @@ from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import LISTED_FORMATS, MASKS_FORMAT, Labels
 from fedward_imaging.datasets.description import DESCRIPTION, NEEDED, Description, invalid
 from fedward_imaging.datasets.discovery import rivals
+from fedward_imaging.datasets.discovery.assignment import assign_beside_masks
 from fedward_imaging.datasets.discovery.automatic_labels import automatic_label_notices
-from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.healthy_cohorts import without_doubtful_health
 from fedward_imaging.datasets.discovery.layouts import find_layout
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, has_layers
@@ -23,8 +23,9 @@ from fedward_imaging.datasets.discovery.trials import usable_choices
 from fedward_imaging.datasets.files import versions
 from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.refusals import UndescribedError
-from fedward_imaging.datasets.regions import painting_order, share_values
+from fedward_imaging.datasets.regions import RELEASES, painting_order, share_values
 from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.splits.split_files import with_test_scans
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
@@ -32,7 +33,12 @@ from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 
 
-def find_masked(snapshot: Snapshot) -> CaseTable:
+def find_cases(snapshot: Snapshot) -> CaseTable:
+    """Return a folder's scans with their masks, labels, patients and declared splits."""
+    return assign_beside_masks(with_test_scans(_find_masked(snapshot), snapshot.description))
+
+
+def _find_masked(snapshot: Snapshot) -> CaseTable:
     """Return a folder's scans with their masks and labels. Their patients and splits are decided later.
 
     Raises:

@@ -11,10 +11,10 @@ from pathlib import Path
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import IGNORE, MASKS_FORMAT, Case, Legend, Volume
 from fedward_imaging.datasets.description import Description
-from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.files import distinct_images, names_by_path
 from fedward_imaging.datasets.legend.declared import numbered
 from fedward_imaging.datasets.names import is_default_segment_name, stem_of
+from fedward_imaging.datasets.regions import BRATS_CHANNELS
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import NRRD, PICTURES, SEGMENTS, TIFF, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct

@@ -18,8 +18,8 @@ from fedward_imaging.datasets.description import DESCRIPTION, Description, read_
 from fedward_imaging.datasets.discovery.case_list import mask_files, with_mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_scan
 from fedward_imaging.datasets.discovery.guessed_pairs import pair_known_masks
+from fedward_imaging.datasets.discovery.masked import find_cases
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file, without_label_word
-from fedward_imaging.datasets.discovery.segmented import find_cases
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.snapshot import Snapshot

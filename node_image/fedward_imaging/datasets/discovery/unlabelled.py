@@ -1,39 +1,31 @@
-"""Find the scans to apply a model to."""
+"""Group loose image files into scans, by the channels that their names end with."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence, Set
-from contextlib import suppress
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.common_grid import scans_with_common_grid
 from fedward_imaging.datasets.declared_files import read_own_description
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
-from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.discovery.case_list import surplus_fault
-from fedward_imaging.datasets.discovery.described import described_cases
-from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
-from fedward_imaging.datasets.discovery.pairing import without_masks
-from fedward_imaging.datasets.files import count_kinds, names_by_path, without_unpacked
-from fedward_imaging.datasets.incomplete import allow_missing, images_among
+from fedward_imaging.datasets.files import names_by_path, without_unpacked
 from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
-from fedward_imaging.datasets.scan_descriptions import CHANNEL_KEYS, ScanDescriptions, descriptions_in
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.regions import BRATS_CHANNELS
+from fedward_imaging.datasets.scan_descriptions import CHANNEL_KEYS, ScanDescriptions
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.words import folders_of, mentions
 from fedward_imaging.io.formats import PICTURES, ending_of
-from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.reasons import Reason, RefusedError
 
-_LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
+LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
 _MODALITIES = (*BRATS_CHANNELS, "ct", "pet", "suv", "adc", "dwi")
 _BIDS_EXTRAS = frozenset({"derivatives", "sourcedata"})
 _USUAL_CHANNELS = 4
@@ -43,68 +35,14 @@ _Part = tuple[int | str | None, Path]
 """A file, with the number or name of the channel at the end of its name."""
 
 
-def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
-    """Group files into scans with distinct names.
-
-    A scan is one file with all channels, or files named CASE_0000, CASE_CHANNEL or CASE/CHANNEL. Numbers and the
-    volumes of a file follow the dataset.json that `ScanDescriptions` finds, else the order of `channels`. A folder
-    whose dataset.json has a "scanPath" is read by that.
-
-    Args:
-        inputs: files, and folders that are searched at any depth, without the labels in them.
-        channels: the names of the model's input channels.
-
-    Raises:
-        RefusedError: DATASET_EMPTY if an input is missing or has no image. MODALITY_MISSING if a dataset.json numbers
-            several channels, of which the model has none.
-    """
-    described = {description.folder: description for given in inputs for description in _with_scan_paths(given)}
-    files = _undescribed_files(inputs, described.keys())
-    descriptions = ScanDescriptions(inputs, [*files, *(folder / DESCRIPTION for folder in described)])
-    found = _scans(files, channels, descriptions)
-    for description in described.values():
-        found += _described_scans(description, channels, descriptions)
-    if len(inputs) == 1 and inputs[0].is_file():
-        # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
-        found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
-    return scans_with_common_grid(with_distinct_names(found), descriptions)
-
-
-def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
-    """Return the scans to predict, marked so that they may lack channels.
-
-    That is not allowed if an unused image among `inputs` may be a missing channel under a wrong name.
-    """
-    scans = [_as_first_channel(scan) for scan in scans]
-    # A file whose name has no channel is taken for a scan with all of them.
-    used = {volume.path for scan in scans for volume in scan.images.values() if volume.channel is None}
-    used.update(path for scan in scans if set(scan.images) < set(channels) for path in scan.image_files)
-    files = [given.parent.resolve() / given.name for given in inputs if given.is_file()]
-    for folder in (given.resolve() for given in inputs if given.is_dir()):
-        files += without_masks(folder, scan_files(folder, Snapshot.take(folder).files))
-    return allow_missing(scans, channels, [path for path in images_among(files) if path not in used])
-
-
-def _as_first_channel(scan: Case) -> Case:
-    """Treat a lone file CASE_0000 that holds one volume as the scan's first channel, and not as all of its channels."""
-    if len(scan.images) < 2 or len(scan.image_files) > 1 or _split_name(scan.image_files[0], ())[1] != 0:
-        return scan
-    (path,) = scan.image_files
-    with suppress(RefusedError):  # reported when the scan is read
-        if read_file(path).values.shape[3] == 1 and all(colour_index(name) is None for name in scan.images):
-            return replace(scan, images={name: Volume(path) for name, each in scan.images.items() if not each.channel})
-    return scan
-
-
 def group_scans(
     files: Sequence[Path], channels: Sequence[str], root: Path | None = None, followed: Description | None = None
 ) -> list[Case]:
     """Group image files into scans, each with one file for all channels or a file per channel, and a distinct name.
 
-    A dataset.json below the dataset's folder `root` numbers the channels of the scans below it, as in `find_scans`.
-    `followed` is the dataset's own.
+    The nearest dataset.json below the dataset's folder `root` numbers the channels. `followed` is the dataset's own.
     """
-    return with_distinct_names(_scans(without_unpacked(files), channels, root=root, followed=followed))
+    return with_distinct_names(scans_among(without_unpacked(files), channels, root=root, followed=followed))
 
 
 def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
@@ -112,7 +50,7 @@ def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
     images = []
     for path in files:
         folders = map(str.lower, folders_of(folder, path))
-        if ending_of(path.name) and not is_label_file(path) and _LABEL_FOLDERS.isdisjoint(folders):
+        if ending_of(path.name) and not is_label_file(path) and LABEL_FOLDERS.isdisjoint(folders):
             images.append(path)
     return images
 
@@ -134,7 +72,7 @@ def chosen_scans(root: Path, images: Sequence[Path], description: Description) -
 
 def named_path(path: Path, channels: Sequence[str]) -> Path:
     """Return a file's path without the channel at the end of its name."""
-    scan, _ = _split_name(path, channels)
+    scan, _ = split_off_channel(path, channels)
     return scan if scan.parent == path.parent else path
 
 
@@ -144,7 +82,7 @@ def are_perhaps_frames(cases: Sequence[Case]) -> bool:
     That is suspected if a scan has unusually many of them, or if the files of all cases have the same base name.
     """
     files = [case.image_files for case in cases if len(case.image_files) > 1]
-    names = [_split_name(each[0], ()) for each in files if ending_of(each[0].name) in PICTURES]
+    names = [split_off_channel(each[0], ()) for each in files if ending_of(each[0].name) in PICTURES]
     if not names or not all(isinstance(key, int) for _, key in names):
         return False
     return max(map(len, files)) > _USUAL_CHANNELS or len({scan.name for scan, _ in names}) == 1 < len(names)
@@ -159,7 +97,7 @@ def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[s
     """
     keys = defaultdict(set)
     for path in files:
-        scan, key = _split_name(path, ())
+        scan, key = split_off_channel(path, ())
         keys[scan].add(key)
     usual, count = Counter(map(frozenset, keys.values())).most_common(1)[0]
     if 2 * count > len(keys) and all(isinstance(key, str) for key in usual):
@@ -173,20 +111,21 @@ def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[s
     return ("image",)
 
 
-def _scans(
+def scans_among(
     files: Sequence[Path],
     channels: Sequence[str],
     descriptions: ScanDescriptions | None = None,
     root: Path | None = None,
     followed: Description | None = None,
 ) -> list[tuple[Path, Case]]:
+    """Return each scan with the path from which its name is made later."""
     channels = list(map(plain_channel, channels))
     groups: dict[Path, list[_Part]] = defaultdict(list)
     for path in files:
-        scan, channel = _split_name(path, channels)
+        scan, channel = split_off_channel(path, channels)
         groups[scan].append((channel, path))
     beside = cache(partial(_numbering, channels=channels, root=root, followed=followed))
-    described = cache(partial(_described_numbering, channels=channels))
+    described = cache(partial(described_numbering, channels=channels))
     found = []
     for scan, parts in groups.items():
         folder = parts[0][1].parent
@@ -210,83 +149,7 @@ def _are_colours(channels: Iterable[str]) -> bool:
     return all(colour_index(name) is not None for name in channels)
 
 
-def _with_scan_paths(given: Path) -> list[Description]:
-    """Return the descriptions of the datasets in an input that locate their scans with the pattern "scanPath"."""
-    if not given.is_dir():
-        return []
-    root = given.resolve()
-    if is_present(root / DESCRIPTION):
-        found = [read_description(root / DESCRIPTION)]
-        return found if found[0].scan_paths else []
-    paths = descriptions_in(root)
-    folders = {path.parent for path in paths}
-    found = []
-    for path in paths:
-        is_topmost = folders.isdisjoint(path.parent.parents)
-        if is_topmost and (description := read_own_description(path)) and description.scan_paths:
-            found.append(description)
-    return found
-
-
-def _described_scans(
-    description: Description, channels: Sequence[str], descriptions: ScanDescriptions
-) -> list[tuple[Path, Case]]:
-    """Return the scans that match the pattern "scanPath" in a dataset.json.
-
-    Each scan comes with the path from which its name is made later.
-    """
-    folder = description.folder
-    numbering = dict(_described_numbering(descriptions, folder, list(map(plain_channel, channels))))
-    cases = described_cases(Snapshot.take(folder), replace(description, channels=numbering)).cases
-    return [(folder / case.name, Case("", case.images, None)) for case in cases]
-
-
-def _undescribed_files(inputs: Sequence[Path], described: Set[Path]) -> list[Path]:
-    """Return the image files of the inputs that lie outside the `described` folders."""
-    others = [given for given in inputs if given.resolve() not in described]
-    return [path for path in _image_files(others) if described.isdisjoint(path.parents)]
-
-
-def _image_files(inputs: Sequence[Path]) -> list[Path]:
-    found = []
-    for given in inputs:
-        if not given.exists():
-            raise RefusedError(Reason.DATASET_EMPTY, "an input does not exist", "check its path")
-        if given.is_dir():
-            found += _images_in(given.resolve())
-        else:
-            found.append(given.parent.resolve() / given.name)
-    return without_unpacked(list(dict.fromkeys(found)))
-
-
-def _images_in(folder: Path) -> list[Path]:
-    files = Snapshot.take(folder).files
-    images = without_masks(folder, scan_files(folder, files))
-    images += _scans_named_like_masks(folder, files, images)
-    if not images:
-        cause = f"no scan found among {count_kinds(files)}"
-        remedy = "expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
-        raise RefusedError(Reason.DATASET_EMPTY, cause, remedy)
-    return images
-
-
-def _scans_named_like_masks(folder: Path, files: Sequence[Path], scans: Sequence[Path]) -> list[Path]:
-    """Return the files that are named like masks, such as with_mask.nii.gz, but whose voxel values are a scan's."""
-    stems = tuple(stem_of(path.name) for path in scans)
-    found = []
-    for path in files:
-        ending = ending_of(path.name)
-        is_beside_scans = _LABEL_FOLDERS.isdisjoint(map(str.lower, folders_of(folder, path)))
-        # A mask that was compressed or smoothed has as many values as the image that it is named after.
-        is_of_a_picture = ending in PICTURES and path.name.startswith(stems)
-        if ending and is_label_file(path) and is_beside_scans and not is_of_a_picture:
-            content = content_of(path)
-            if content is not None and content.values is None:
-                found.append(path)
-    return found
-
-
-def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | None]:
+def split_off_channel(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | None]:
     """Split a file's path into the path of its scan and the channel that the file's name gives.
 
     For example, P1_flair.nii gives (P1, "flair"), and P1_0001.nii gives (P1, 1). If the name gives no channel, the
@@ -320,7 +183,7 @@ def _numbering(
     return dict(enumerate(channels))
 
 
-def _described_numbering(descriptions: ScanDescriptions, folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
+def described_numbering(descriptions: ScanDescriptions, folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
     """Return the channel that each number stands for in a folder of scans to predict."""
     for description in descriptions.of(folder):
         declared = description.channels.values()

@@ -28,7 +28,7 @@ from fedward_cli.records import RESULT, Score, write_record
 from fedward_cli.report import write_report
 from fedward_cli.study.pages import as_text
 from fedward_cli.study.review import review
-from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.training.pretrained import VARIABLE
 from fedward_operator.api.policy import Privacy
 from fedward_operator.hub.planning import UnresolvableError

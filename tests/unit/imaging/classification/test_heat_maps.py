@@ -16,7 +16,7 @@ from fedward_cli import api
 from fedward_cli.folders.bundles import write_classifier_bundle
 from fedward_cli.folders.run import Folder
 from fedward_cli.report.examples import read_examples
-from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_imaging.datasets.inputs import find_scans
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.tensors import read_tensors, write_tensors
 

@@ -1,11 +1,11 @@
 """Read a folder's table of cases, without the steps that exclude or check some."""
 
-from fedward_imaging.datasets.discovery import any_task, classified, segmented
+from fedward_imaging.datasets.discovery import any_task, classified, masked
 from fedward_imaging.datasets.snapshot import Snapshot
 
 
 def find_cases(root, layout="auto"):
-    return segmented.find_cases(Snapshot.take(root, layout))
+    return masked.find_cases(Snapshot.take(root, layout))
 
 
 def find_segmented(root, layout="auto"):

@@ -23,7 +23,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import opt_out_findings
 from fedward_cli.main import app
-from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.refusals import explain

@@ -12,7 +12,7 @@ from tests.unit.imaging.datasets.sites import declare, noise, sizes_of, write
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset
 from fedward_cli.data.text import check_text
-from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError

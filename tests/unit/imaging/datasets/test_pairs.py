@@ -8,7 +8,7 @@ from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, 
 from tests.unit.imaging.datasets.sites import declare, sizes_of, write
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

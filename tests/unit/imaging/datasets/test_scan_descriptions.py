@@ -6,7 +6,7 @@ import pytest
 from PIL import Image
 from tests.unit.imaging.datasets.found import find_cases
 
-from fedward_imaging.datasets.discovery.unlabelled import find_scans
+from fedward_imaging.datasets.inputs import find_scans
 from fedward_protocol.reasons import RefusedError
 
 MODEL = ("ct", "pet")
