@@ -14,7 +14,7 @@ import numpy as np
 from matplotlib.figure import Figure
 from PIL import Image
 
-from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.finding.masked import find_cases
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.segmentation import scores
 

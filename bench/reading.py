@@ -5,13 +5,13 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, T
-from fedward_imaging.datasets.classified_cases import Example, examples_of_job
+from fedward_imaging.datasets.checking.checks import check
+from fedward_imaging.datasets.checking.scans import Scan
 from fedward_imaging.datasets.job_cases import JobCases, cases_of_job
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.voxels.checks import check
-from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_imaging.datasets.views.classified_cases import Example, examples_of_job
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data
 

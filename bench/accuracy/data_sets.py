@@ -14,7 +14,7 @@ from scipy import ndimage
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.finding.masked import find_cases
 from fedward_imaging.datasets.snapshot import Snapshot
 
 TEST_SHARE = 0.25

@@ -25,9 +25,9 @@ from bench import Row
 from bench.accuracy.hospitals import FEDERATED, read_plan, test_images
 from bench.accuracy.scorer import read
 from bench.commands import FEDWARD
-from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.checking.colours import colour_index
+from fedward_imaging.datasets.finding.masked import find_cases
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.io.reading import read_file
 from fedward_imaging.samples import evenly
 from fedward_imaging.segmentation.scores import dice

@@ -20,7 +20,7 @@ from bench.accuracy.data_sets import DATA_SETS, Sites
 from bench.accuracy.hospitals import FEDERATED, Arm, dice_of, is_among, mean, result_of, test_images
 from bench.accuracy.scorer import read
 from bench.accuracy.spoiling import mask_files, write_mask
-from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.finding.masked import find_cases
 from fedward_imaging.datasets.snapshot import Snapshot
 
 _STEP = 3

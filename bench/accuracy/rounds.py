@@ -33,7 +33,7 @@ from bench.commands import FEDWARD, cpu_seconds
 from bench.reading import cases_by_split
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE
-from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.finding.masked import find_cases
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.pretrained import MOBILENET_V3
 

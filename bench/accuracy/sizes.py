@@ -30,7 +30,7 @@ from bench.accuracy.data_sets import files_of, hospitals_in
 from bench.accuracy.simulation import federate, load_model
 from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
-from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.finding.masked import find_cases
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.segmentation.networks import build_network

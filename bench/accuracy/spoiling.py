@@ -14,7 +14,7 @@ from scipy import ndimage
 
 from bench.accuracy.scorer import read
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.masked import find_cases
+from fedward_imaging.datasets.finding.masked import find_cases
 from fedward_imaging.datasets.snapshot import Snapshot
 
 REPLACED = "replaced"

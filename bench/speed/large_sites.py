@@ -27,9 +27,9 @@ from bench import Row
 from bench.speed.made_up_studies import write_pictures
 from bench.speed.start import FEDWARD
 from fedward_autoconfig.job import configure
-from fedward_imaging.datasets.near_duplicates import cases as near_duplicates
-from fedward_imaging.datasets.near_duplicates.search import find_near_copies
-from fedward_imaging.datasets.near_duplicates.signatures import signature_of
+from fedward_imaging.datasets.checking.near_duplicates import cases as near_duplicates
+from fedward_imaging.datasets.checking.near_duplicates.search import find_near_copies
+from fedward_imaging.datasets.checking.near_duplicates.signatures import signature_of
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.cohort import MOST_NBYTES, Cohort
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
@@ -116,7 +116,7 @@ def _train(site: Path, state: Path) -> dict[str, float]:
     base = _peak_bytes()
     with (
         # The site stands for one that is too large for the search.
-        mock.patch("fedward_imaging.datasets.opened.MAX_SEARCHED_CASES", FEW),
+        mock.patch("fedward_imaging.datasets.opened.dataset.MAX_SEARCHED_CASES", FEW),
         mock.patch.object(near_duplicates, "find_near_copies", wraps=find_near_copies) as search,
     ):
         split = load_features(job, plan, 1, lambda _: random.standard_normal(features, np.float32), store)

@@ -5,7 +5,7 @@ A new task, such as `regression`, is a row in five tables, whose classes describ
 1. Here, its name in `TaskName` and a `BuiltInTask` in `TASKS`.
 2. In `fedward_autoconfig.tasks`, its `TaskRules`. They choose the channels, network, patch and rounds. They follow or
    refuse each field that names no task, because the model card lists such a field as used.
-3. In `fedward_imaging.datasets.tasks`, its reader of labels, which needs no torch and quotes no cell in an error. If
+3. In `datasets.finding.tasks`, its reader of labels, which needs no torch and quotes no cell in an error. If
    the data have neither masks nor classes, `find_any` must recognise them too, since an inspection has no job.
 4. In `fedward_cli.records.result`, a `TaskRecord`, and a field of `Result` that is excluded while it is unset.
 5. In `fedward_cli.tasks`, its `TaskCommands`, which write its texts, record and bundle.

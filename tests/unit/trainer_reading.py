@@ -6,7 +6,7 @@ and the trainer reads the folder again with those. A conftest.py that imports th
 
 import pytest
 
-from fedward_imaging.datasets.discovery import classified
+from fedward_imaging.datasets.finding import classified
 from fedward_imaging.datasets.tables.class_spelling import spell_classes
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.reasons import RefusedError

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.opening import find_classified
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import with_common_patients
 from fedward_imaging.datasets.tables.label_table import TABLE

@@ -11,8 +11,8 @@ from pathlib import Path
 from fedward_cli.data.changes import DataFiles
 from fedward_cli.errors import InputError
 from fedward_cli.records import Problem, Record, parse, write_record
+from fedward_imaging.datasets.parsing.workbooks import WorkbookError, read_sheets
 from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
 from fedward_protocol.datasets.consent_columns import dissent_in
 from fedward_protocol.datasets.opt_out_files import find_lists
 from fedward_protocol.datasets.opt_outs import read_opt_outs

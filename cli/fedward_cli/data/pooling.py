@@ -18,8 +18,7 @@ from pydantic import ValidationError
 from fedward_cli.errors import InputError
 from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.job_cases import used_after
-from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
-from fedward_imaging.datasets.pooled import PooledDataset
+from fedward_imaging.datasets.opening import Dataset, PooledDataset, case_reader, open_dataset
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.snapshot import Snapshot

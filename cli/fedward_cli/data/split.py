@@ -22,7 +22,6 @@ from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.job_columns import read_column
 from fedward_imaging.datasets.names import normal_name
 from fedward_imaging.datasets.opening import (
     CheckedDataset,
@@ -32,10 +31,11 @@ from fedward_imaging.datasets.opening import (
     open_dataset,
     recorded_reader,
 )
-from fedward_imaging.datasets.patient_patterns import find_patient
+from fedward_imaging.datasets.parsing.patient_patterns import find_patient
 from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.tables.scan_rows import find_scan_rows
+from fedward_imaging.datasets.views.job_columns import read_column
 from fedward_imaging.progress import phase
 from fedward_imaging.survey.site import problems_of
 from fedward_protocol.datasets.classes import class_name

@@ -127,7 +127,7 @@ def record_near_copies(
 def _near_duplicate_warning(
     overlap: Overlap, job: JobFile, plan: Plan, groups: Sequence[set[tuple[str, str]]]
 ) -> Finding:
-    from fedward_imaging.datasets.near_duplicates.cases import REMEDY
+    from fedward_imaging.datasets.checking.near_duplicates.cases import REMEDY
 
     if not overlap.seen:
         sites = tuple(sorted({site for group in groups for site, _ in group}))

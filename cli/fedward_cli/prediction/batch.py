@@ -24,9 +24,9 @@ from fedward_cli.prediction.results import Prediction
 from fedward_cli.prediction.writer import Writer, settings_of
 from fedward_imaging.datasets.case_table import Unused
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs
 from fedward_imaging.datasets.inputs import find_scans, with_distinct_names, with_incomplete_scans
 from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.views.account import Account, Role, account_of_inputs
 from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.outlines import views_of
 from fedward_imaging.segmentation.probabilities import Probabilities

@@ -18,13 +18,13 @@ from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Checked, T
-from fedward_imaging.datasets.classified_cases import Example, examples_of_job
+from fedward_imaging.datasets.checking.checks import check_each
+from fedward_imaging.datasets.checking.scans import Scan
 from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset
 from fedward_imaging.datasets.selection import Selection, may_be_private
-from fedward_imaging.datasets.voxels.checks import check_each
-from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_imaging.datasets.views.classified_cases import Example, examples_of_job
 from fedward_imaging.training.case_files import Arrays
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases, preparing_bytes
 from fedward_imaging.training.threads import one_torch_thread, thread_with_all_cores

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Labels
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Table
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.tables.table import Table
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.findings import SiteFinding
 from fedward_protocol.reasons import RefusedError

@@ -12,7 +12,8 @@ from typing import Annotated, Any, get_args, get_type_hints
 from pydantic import AliasChoices, Field, SkipValidation, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
-from fedward_imaging.datasets.description_fields import (
+from fedward_imaging.datasets.json_files import read_json
+from fedward_imaging.datasets.parsing.description_fields import (
     Background,
     CellValues,
     Channel,
@@ -37,8 +38,7 @@ from fedward_imaging.datasets.description_fields import (
     read_number,
     switch,
 )
-from fedward_imaging.datasets.json_files import read_json
-from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PLACEHOLDERS, PathPattern, Values
+from fedward_imaging.datasets.parsing.path_patterns import CHANNEL, LABEL, PLACEHOLDERS, PathPattern, Values
 from fedward_protocol.reasons import Reason, RefusedError
 
 DESCRIPTION = "dataset.json"

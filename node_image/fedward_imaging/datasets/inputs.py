@@ -9,15 +9,16 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Labels, Volume
-from fedward_imaging.datasets.common_grid import scans_with_common_grid
-from fedward_imaging.datasets.declared_files import read_own_description
+from fedward_imaging.datasets.checking.colours import colour_index
+from fedward_imaging.datasets.checking.incomplete import allow_missing, images_among
+from fedward_imaging.datasets.declarations.damage import read_own_description
+from fedward_imaging.datasets.declarations.scan_descriptions import ScanDescriptions, descriptions_in
 from fedward_imaging.datasets.description import DESCRIPTION, Description, read_description
-from fedward_imaging.datasets.discovery.described import described_cases
-from fedward_imaging.datasets.discovery.mask_content import content_of
-from fedward_imaging.datasets.discovery.masks import is_label_file
-from fedward_imaging.datasets.discovery.pairing import without_masks
-from fedward_imaging.datasets.discovery.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
-from fedward_imaging.datasets.discovery.unlabelled import (
+from fedward_imaging.datasets.finding.lesions import find_masks, lesion_labels, with_masks
+from fedward_imaging.datasets.finding.separate_masks import declared_dataset, loose_pairs, pair_separate_masks
+from fedward_imaging.datasets.guessing.mask_content import content_of
+from fedward_imaging.datasets.guessing.pairing import without_masks
+from fedward_imaging.datasets.guessing.scan_groups import (
     LABEL_FOLDERS,
     described_numbering,
     scan_files,
@@ -25,15 +26,14 @@ from fedward_imaging.datasets.discovery.unlabelled import (
     split_off_channel,
     with_distinct_names,
 )
-from fedward_imaging.datasets.files import count_kinds, without_unpacked
-from fedward_imaging.datasets.incomplete import allow_missing, images_among
 from fedward_imaging.datasets.legend.resolve import read_legends
-from fedward_imaging.datasets.lesions import find_masks, lesion_labels, with_masks
 from fedward_imaging.datasets.names import plain_channel, stem_of
-from fedward_imaging.datasets.scan_descriptions import ScanDescriptions, descriptions_in
+from fedward_imaging.datasets.parsing.files import count_kinds, without_unpacked
+from fedward_imaging.datasets.parsing.words import folders_of
+from fedward_imaging.datasets.reading.common_grid import scans_with_common_grid
+from fedward_imaging.datasets.reading.named_masks import is_label_file
+from fedward_imaging.datasets.reading.patterns import described_cases
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.voxels.colours import colour_index
-from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.unopened import is_present

@@ -13,7 +13,7 @@ from typing import Any, Generic
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, T
-from fedward_imaging.datasets.opened import CheckedDataset, PlacedCase
+from fedward_imaging.datasets.opened.dataset import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.enrolment import Candidate, EarlierCases

@@ -16,24 +16,24 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Exclusion, T
-from fedward_imaging.datasets.common_grid import declared_grid_channel
-from fedward_imaging.datasets.declared_files import read_declared_files
+from fedward_imaging.datasets.checking.checks import check, with_common_dimensions
+from fedward_imaging.datasets.checking.recorded_checks import Measure, check_changed
+from fedward_imaging.datasets.checking.scans import Scan
+from fedward_imaging.datasets.declarations.damage import read_declared_files
 from fedward_imaging.datasets.description import invalid
-from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.discovery.label_free import find_unlabelled, has_no_labels
-from fedward_imaging.datasets.discovery.masked import find_cases
-from fedward_imaging.datasets.opened import CheckedDataset, Dataset, Reader
-from fedward_imaging.datasets.pooled import open_pool
+from fedward_imaging.datasets.finding.classified import find_classified
+from fedward_imaging.datasets.finding.masked import find_cases
+from fedward_imaging.datasets.finding.tasks import find_table
+from fedward_imaging.datasets.finding.unlabelled import find_unlabelled, has_no_labels
+from fedward_imaging.datasets.opened.dataset import CheckedDataset, Dataset, Reader
+from fedward_imaging.datasets.opened.pool import PooledDataset, open_pool
+from fedward_imaging.datasets.parsing.table import is_table
+from fedward_imaging.datasets.reading.common_grid import declared_grid_channel
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient, with_common_patients
 from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
-from fedward_imaging.datasets.tables.table import is_table
 from fedward_imaging.datasets.tables.table_search import has_table
-from fedward_imaging.datasets.tasks import find_table
-from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
-from fedward_imaging.datasets.voxels.recorded_checks import Measure, check_changed
-from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.progress import phase
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.pools import is_pool
@@ -46,7 +46,9 @@ from fedward_protocol.tasks import task_of_job
 __all__ = [
     "CheckedDataset",
     "Dataset",
+    "PooledDataset",
     "Reader",
+    "find_classified",
     "classes_beside",
     "declared_grid_channel",
     "has_declared_patient",

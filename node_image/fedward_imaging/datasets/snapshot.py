@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from fedward_imaging.datasets.description import DESCRIPTION, Description, parse_description, read_description
-from fedward_imaging.datasets.files import image_files
+from fedward_imaging.datasets.parsing.files import image_files
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.walking import walk_folders
 from fedward_protocol.reasons import Reason, RefusedError

@@ -10,6 +10,7 @@ from operator import attrgetter
 from pathlib import Path
 
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Row, Table, TableFile
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS, class_columns, with_class_columns
@@ -24,7 +25,6 @@ from fedward_imaging.datasets.tables.selected_scans import (
     differing_columns,
     quoted,
 )
-from fedward_imaging.datasets.tables.table import Row, Table, TableFile
 from fedward_imaging.dicom.series import Series
 from fedward_imaging.importing.report import CannotImportError, ImportReport
 from fedward_imaging.importing.state import CASE_NAME

@@ -16,14 +16,14 @@ from typing import Any, Generic, cast
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, T
-from fedward_imaging.datasets.check_cache.encoding import decode, encode
-from fedward_imaging.datasets.check_cache.versions import digest_of
+from fedward_imaging.datasets.checking.cache.encoding import decode, encode
+from fedward_imaging.datasets.checking.cache.versions import digest_of
+from fedward_imaging.datasets.checking.checks import check_case, check_each, has_same_voxels
+from fedward_imaging.datasets.checking.recorded_checks import Facts, key_of_case
+from fedward_imaging.datasets.checking.scans import Scan, read_case, size_of
 from fedward_imaging.datasets.job_cases import preview_splits
 from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset
-from fedward_imaging.datasets.voxels.checks import check_case, check_each, has_same_voxels
-from fedward_imaging.datasets.voxels.recorded_checks import Facts, key_of_case
-from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
 from fedward_imaging.memory import memory_limit, memory_within_limit
 from fedward_imaging.training.cache import Cache
 from fedward_imaging.training.case_files import Arrays

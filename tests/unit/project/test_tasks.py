@@ -10,8 +10,8 @@ from tests.releases import ROOT
 from fedward_autoconfig.tasks import rules_of
 from fedward_cli.records import Result
 from fedward_cli.tasks import commands_for
+from fedward_imaging.datasets.finding.tasks import find_labelled
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.tasks import find_labelled
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import TASKS
 
@@ -20,14 +20,14 @@ TABLES = {
     "protocol/fedward_protocol/networks/row.py",
     "protocol/fedward_protocol/networks/table.py",
     "protocol/fedward_autoconfig/tasks.py",
-    "node_image/fedward_imaging/datasets/tasks.py",
+    "node_image/fedward_imaging/datasets/finding/tasks.py",
     "cli/fedward_cli/tasks/__init__.py",
     "cli/fedward_cli/records/result.py",
 }
 NO_TASKS = {
     "cli/fedward_cli/folders/bundle_metadata.py",  # a format of tensors in MONAI's specification
     "node_image/fedward/__init__.py",  # exports the function `classification`
-    "node_image/fedward_imaging/datasets/discovery/masks.py",  # names of folders
+    "node_image/fedward_imaging/datasets/reading/named_masks.py",  # names of folders
     "node_image/fedward_imaging/importing/annotations/coco.py",  # a field of COCO
     "node_image/fedward_imaging/importing/annotations/qupath.py",  # a field of QuPath
     "node_image/fedward_imaging/importing/vocabulary.py",  # words in the descriptions of series

@@ -11,7 +11,6 @@ from typing import Any
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Labels, Legend
 from fedward_imaging.datasets.description import Description, invalid
-from fedward_imaging.datasets.legend.declared import BACKGROUND, declaration, numbered, read_declared
 from fedward_imaging.datasets.legend.inference import Reading, infer, infer_colours, palette_pairs
 from fedward_imaging.datasets.legend.summaries import FEWEST_FILES, Summary, spread, summarise
 from fedward_imaging.datasets.legend.tool_files import (
@@ -23,6 +22,7 @@ from fedward_imaging.datasets.legend.tool_files import (
     read_names,
     value_lists,
 )
+from fedward_imaging.datasets.parsing.labels import BACKGROUND, declaration, numbered, read_declared
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.reading import may_have_colours
 from fedward_protocol.datasets.labels import label_name

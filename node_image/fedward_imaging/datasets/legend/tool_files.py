@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedward_imaging.datasets.json_files import read_text
-from fedward_imaging.datasets.legend.declared import BACKGROUND
+from fedward_imaging.datasets.parsing.labels import BACKGROUND
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.parsing.rows import find_delimiter, read_rows
 from fedward_protocol.reasons import Reason, RefusedError

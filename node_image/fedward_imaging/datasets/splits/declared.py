@@ -9,8 +9,8 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, VALIDATION_KEYS, Description, invalid
-from fedward_imaging.datasets.documents import documents_among
 from fedward_imaging.datasets.json_files import read_json
+from fedward_imaging.datasets.parsing.documents import documents_among
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits import folder_splits
 from fedward_imaging.datasets.splits.given import Given, first_values

@@ -9,9 +9,15 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.split_names import cohort_split, folder_split, is_container, plain_split_of, split_within
+from fedward_imaging.datasets.parsing.split_names import (
+    cohort_split,
+    folder_split,
+    is_container,
+    plain_split_of,
+    split_within,
+)
+from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
-from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.splits import Split
 

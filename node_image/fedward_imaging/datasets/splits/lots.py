@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.near_duplicates.search import groups_of
+from fedward_imaging.datasets.checking.near_duplicates.search import groups_of
 from fedward_protocol.datasets.seen_patients import inflates_score
 from fedward_protocol.splits import USED_SPLITS, Split
 

@@ -10,13 +10,13 @@ from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Checked
+from fedward_imaging.datasets.checking.findings import FINDINGS
 from fedward_imaging.datasets.description import NO_SPLIT
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.declared import UNCHOSEN_FOLDS
 from fedward_imaging.datasets.splits.patients import joining_digest, patient_notices
 from fedward_imaging.datasets.splits.set_aside import set_aside_notices
 from fedward_imaging.datasets.splits.split import declared_splits, split_cases
-from fedward_imaging.datasets.voxels.findings import FINDINGS
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 from fedward_protocol.splits import HELD_OUT_SPLITS, Split

@@ -8,9 +8,9 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.split_names import OF_IMAGES, split_within
+from fedward_imaging.datasets.parsing.split_names import OF_IMAGES, split_within
+from fedward_imaging.datasets.parsing.words import Words, folder_words, folders_of, pieces_of
 from fedward_imaging.datasets.tables.columns import PERHAPS_SPLIT
-from fedward_imaging.datasets.words import Words, folder_words, folders_of, pieces_of
 from fedward_protocol.datasets.classes import class_name
 
 _MIN_PATIENTS = 3

@@ -10,14 +10,14 @@ from fedward_imaging.datasets.case_table import Suspicion
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_imaging.datasets.parsing.split_names import is_container
+from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.split_names import is_container
 from fedward_imaging.datasets.splits import patient_folders
 from fedward_imaging.datasets.splits.given import Given, first_values
 from fedward_imaging.datasets.splits.patients import group_cases, match_given, merge_patients, with_common_patients
 from fedward_imaging.datasets.tables.rows import Authority, Rows
-from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 

@@ -12,7 +12,7 @@ from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked
 from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.names import normal_name
-from fedward_imaging.datasets.patient_patterns import PatientPatternError, find_patient
+from fedward_imaging.datasets.parsing.patient_patterns import PatientPatternError, find_patient
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.findings import Code, SiteFinding, finding_about

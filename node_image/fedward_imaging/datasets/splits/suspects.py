@@ -14,7 +14,7 @@ from statistics import median
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.near_duplicates.search import groups_of
+from fedward_imaging.datasets.checking.near_duplicates.search import groups_of
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.patient_folders import are_named_patients, is_class_of
 from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient, original_name

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from fedward_imaging.datasets.cases import Exclusion
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Table
 from fedward_imaging.datasets.tables.columns import has_column
-from fedward_imaging.datasets.tables.table import Table
 from fedward_protocol.datasets.classes import class_name
 
 CASE = "case"

@@ -14,10 +14,10 @@ from functools import cache, cached_property, lru_cache, partial
 from itertools import chain
 
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.parsing.table import Row
+from fedward_imaging.datasets.parsing.words import Words
 from fedward_imaging.datasets.tables import columns, scan_facts
 from fedward_imaging.datasets.tables.scan_facts import BOTH, LEFT, NOTHING, RIGHT, ScanFacts, tokens_of
-from fedward_imaging.datasets.tables.table import Row
-from fedward_imaging.datasets.words import Words
 from fedward_protocol.datasets.classes import class_name, written_class
 
 Values = frozenset[str]

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from fedward_imaging.datasets.description import Description
-from fedward_imaging.datasets.tables.table import Row, Table, TableError
+from fedward_imaging.datasets.parsing.table import Row, Table, TableError
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, class_name, written_class
 from fedward_protocol.datasets.name_index import CASE, FILE, PATIENT, ROUNDED, UNSPECIFIC, has_role, without_decimals
 from fedward_protocol.datasets.name_index import NUMBER as _NUMBER

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Row, Table
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.table import Row, Table
 from fedward_protocol.datasets.classes import ABSENT, LONGEST_NAME, PRESENT, Wanted, class_name
 
 _SEPARATORS = "|;,"

@@ -15,8 +15,10 @@ from typing import NamedTuple
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.parsing.split_names import cohort_split, folder_split, split_of_cell, split_within
+from fedward_imaging.datasets.parsing.table import Row, Table, TableFile
+from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
-from fedward_imaging.datasets.split_names import cohort_split, folder_split, split_of_cell, split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.case_columns import scan_heading
 from fedward_imaging.datasets.tables.column_matching import Aspect, aspect_of
@@ -30,8 +32,6 @@ from fedward_imaging.datasets.tables.selected_scans import (
     differing_columns,
     quoted,
 )
-from fedward_imaging.datasets.tables.table import Row, Table, TableFile
-from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
 from fedward_protocol.datasets.identifiers import caseless

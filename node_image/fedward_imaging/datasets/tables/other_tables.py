@@ -9,13 +9,13 @@ from pathlib import Path
 from fedward_imaging.datasets.case_table import Suspicion
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.parsing.table import Table, TableError, is_named_labels
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.rows import Authority, Rows, Stated
-from fedward_imaging.datasets.tables.table import Table, TableError, is_named_labels
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
 from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
 from fedward_protocol.datasets.identifiers import caseless

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Table
 from fedward_imaging.datasets.refusals import at_site, setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
@@ -16,7 +17,6 @@ from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
 from fedward_imaging.datasets.tables.label_table import lacks_header, names_scans
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.rows import Rows
-from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import has_targets, read_classes
 from fedward_imaging.datasets.tables.table_search import Candidates, declared_name, table_in
 from fedward_protocol.datasets.classes import Wanted, class_name

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.parsing.words import Words, folders_of, relative_path, words_of
 from fedward_imaging.datasets.tables.scan_facts import ScanFacts
-from fedward_imaging.datasets.words import Words, folders_of, relative_path, words_of
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import Named, NameIndex
 

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Table
 from fedward_imaging.datasets.tables.column_matching import Aspect, Column, Group, Match, sides_of_scans
 from fedward_imaging.datasets.tables.scan_facts import BOTH, NOTHING, ScanFacts, tokens_of
 from fedward_imaging.datasets.tables.selected_scans import (
@@ -30,7 +31,6 @@ from fedward_imaging.datasets.tables.selecting_columns import (
     is_certain,
     read_column,
 )
-from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.target_selection import OF_PERSON, has_scope, narrow_target
 from fedward_protocol.datasets.classes import class_name
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import date, timedelta
 from functools import lru_cache
 
-from fedward_imaging.datasets.words import Words, folder_words
+from fedward_imaging.datasets.parsing.words import Words, folder_words
 
 LEFT = frozenset({"left"})
 RIGHT = frozenset({"right"})

@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from fedward_imaging.datasets.parsing.table import Row, Table
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_imaging.datasets.tables import scan_facts
 from fedward_imaging.datasets.tables.column_matching import Aspect, aspect_of
-from fedward_imaging.datasets.tables.table import Row, Table
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed

@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Table
 from fedward_imaging.datasets.tables import scan_facts
 from fedward_imaging.datasets.tables.column_matching import Aspect, Column, Group, Match, aspect_of, numbers_in
 from fedward_imaging.datasets.tables.scan_facts import LEFT, RIGHT, tokens_of
 from fedward_imaging.datasets.tables.selected_scans import UnclearSelectionError
-from fedward_imaging.datasets.tables.table import Table
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import FILE, has_role
 

@@ -12,8 +12,10 @@ from itertools import islice
 from fedward_imaging.datasets.case_table import Suspicion, TableUse
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.parsing.split_names import cohort_split
+from fedward_imaging.datasets.parsing.table import Table, is_named_labels
+from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.refusals import competing, setting
-from fedward_imaging.datasets.split_names import cohort_split
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.case_columns import is_case_column, is_case_table
 from fedward_imaging.datasets.tables.class_columns import class_columns, exclusive_columns, with_class_columns
@@ -34,14 +36,12 @@ from fedward_imaging.datasets.tables.label_table import (
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.rows import Authority, Rows, Stated
 from fedward_imaging.datasets.tables.selected_scans import RowSelection, quoted
-from fedward_imaging.datasets.tables.table import Table, is_named_labels
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split
 from fedward_imaging.datasets.tables.unused_columns import (
     selection_notices,
     suspected_column,
     unclear_cell_notices,
 )
-from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
 from fedward_protocol.findings import SiteFinding
 from fedward_protocol.splits import Split

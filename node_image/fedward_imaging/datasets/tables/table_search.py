@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedward_imaging.datasets.description import Description, invalid
-from fedward_imaging.datasets.documents import documents_among
+from fedward_imaging.datasets.parsing.documents import documents_among
+from fedward_imaging.datasets.parsing.split_names import folder_split
+from fedward_imaging.datasets.parsing.table import READABLE_ENDINGS, Table, TableError, TableFile, is_named_labels
+from fedward_imaging.datasets.parsing.words import folders_of, relative_path
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.split_names import folder_split
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
-from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, TableFile, is_named_labels
-from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import CASE, FILE, has_role
 from fedward_protocol.reasons import Reason, RefusedError

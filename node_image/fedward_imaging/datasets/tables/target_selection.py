@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from fedward_imaging.datasets.parsing.table import Table
+from fedward_imaging.datasets.parsing.words import Words
 from fedward_imaging.datasets.tables import columns, scan_facts
 from fedward_imaging.datasets.tables.column_matching import Aspect, Column, Group, aspect_of, sides_of_scans
 from fedward_imaging.datasets.tables.scan_facts import BOTH, tokens_of
 from fedward_imaging.datasets.tables.selected_scans import RowSelection, UnclearSelectionError
 from fedward_imaging.datasets.tables.selecting_columns import best_match, find_matches, is_certain
-from fedward_imaging.datasets.tables.table import Table
-from fedward_imaging.datasets.words import Words
 from fedward_protocol.datasets.classes import class_name
 
 OF_PERSON = re.compile("handed|dominan|händig|haendig|preferred|writing")

@@ -15,11 +15,11 @@ from dataclasses import replace
 from fedward_imaging.datasets.case_table import Suspicion
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.parsing.table import Table
+from fedward_imaging.datasets.parsing.words import folder_words
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.selected_scans import RowSelection, declaration
-from fedward_imaging.datasets.tables.table import Table
-from fedward_imaging.datasets.words import folder_words
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import has_role

@@ -11,10 +11,10 @@ from tests.unit.imaging.datasets.documented_forms import FORMS
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.case_file import case_file_of
 from fedward_imaging.datasets.cases import Exclusion
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.views.case_file import case_file_of
 
 TARGETS = {"dx": ()}
 

@@ -12,8 +12,8 @@ from fedward_imaging.classification.lesion_window import read_window
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
 from fedward_imaging.damage.faults import Fault
 from fedward_imaging.datasets.cases import Case, LesionLabels, Volume
+from fedward_imaging.datasets.checking.scans import read_lesion
 from fedward_imaging.datasets.inputs import masks_without_scans
-from fedward_imaging.datasets.voxels.scans import read_lesion
 from fedward_imaging.training.plausibility import unlike_training
 
 pytestmark = pytest.mark.torch

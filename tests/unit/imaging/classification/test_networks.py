@@ -14,8 +14,8 @@ from fedward_cli.prediction.dicom_results import as_files
 from fedward_imaging.classification.logistic import UNKNOWN, log_losses
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.checking.scans import read_case, read_images
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.voxels.scans import read_case, read_images
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = pytest.mark.torch

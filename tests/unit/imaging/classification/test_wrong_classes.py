@@ -6,8 +6,8 @@ from sklearn.metrics import roc_auc_score
 from tests.unit.imaging.classification.factories import classifier_plan
 
 from fedward_imaging.classification.label_check import check_classes
-from fedward_imaging.datasets.classified_cases import Example
 from fedward_imaging.datasets.job_cases import Listed
+from fedward_imaging.datasets.views.classified_cases import Example
 
 pytestmark = pytest.mark.torch
 

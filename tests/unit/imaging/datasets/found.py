@@ -1,6 +1,6 @@
 """Read a folder's table of cases, without the steps that exclude or check some."""
 
-from fedward_imaging.datasets.discovery import any_task, classified, masked
+from fedward_imaging.datasets.finding import any_task, classified, masked
 from fedward_imaging.datasets.snapshot import Snapshot
 
 

@@ -9,8 +9,8 @@ from PIL import Image
 from tests.loading import load
 from tests.unit.imaging.datasets.found import find_cases
 
+from fedward_imaging.datasets.checking.scans import read_case
 from fedward_imaging.datasets.regions import region_codes, region_names
-from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.plan import Data
 
 AFFINE = nibabel.affines.from_matvec(np.diag([-1.0, 2, 3]), (5, 6, 7))

@@ -11,9 +11,9 @@ from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
 
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.inspection import inspect
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases
 from fedward_imaging.datasets.splits.visits import suspected_visits
+from fedward_imaging.datasets.views.inspection import inspect
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.plan import Data
@@ -217,7 +217,7 @@ def test_ct_is_recognised_by_its_names():
     assert not any(map(is_ct, ["OCT", "SPECT", "CBCT", "PET-CT", "duct", "T1c", "cT1", "CTV", ""]))
 
 
-@pytest.mark.parametrize(("module", "library"), [("discovery.layouts", "nibabel"), ("opening", "SimpleITK")])
+@pytest.mark.parametrize(("module", "library"), [("snapshot", "nibabel"), ("opening", "SimpleITK")])
 def test_libraries_are_imported_only_where_needed(module, library):
     code = f"import sys, fedward_imaging.datasets.{module}; sys.exit({library!r} in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)

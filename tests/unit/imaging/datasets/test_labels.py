@@ -23,8 +23,8 @@ from tests.unit.imaging.datasets.sites import (
     warnings_of,
 )
 
+from fedward_imaging.datasets.checking.scans import read_case
 from fedward_imaging.datasets.regions import undrawn_regions
-from fedward_imaging.datasets.voxels.scans import read_case
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 

@@ -12,12 +12,19 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.documents import PICKLES, READABLE_ENDINGS, TEXT_ENDINGS, TEXT_TABLES, format_of, title_of
+from fedward_imaging.datasets.parsing.documents import (
+    PICKLES,
+    READABLE_ENDINGS,
+    TEXT_ENDINGS,
+    TEXT_TABLES,
+    format_of,
+    title_of,
+)
+from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_of
+from fedward_imaging.datasets.parsing.workbooks import WorkbookError, read_titled_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
-from fedward_imaging.datasets.split_names import plain_split_of, split_of
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
 from fedward_imaging.datasets.tables.columns import is_key
-from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_titled_sheets
 from fedward_protocol.datasets.name_index import without_decimals
 from fedward_protocol.datasets.opt_out_files import TEXTS
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER

@@ -13,8 +13,8 @@ from enum import IntEnum, auto
 from itertools import chain
 from pathlib import Path
 
-from fedward_imaging.datasets import split_names
-from fedward_imaging.datasets.split_names import plain_split_of, split_of
+from fedward_imaging.datasets.parsing import split_names
+from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_of
 from fedward_imaging.datasets.splits.lists.contents import Block, Cells
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.columns import is_identifier

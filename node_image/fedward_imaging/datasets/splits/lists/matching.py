@@ -10,12 +10,12 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import normal_name, stem_of
-from fedward_imaging.datasets.split_names import folder_split, is_container
+from fedward_imaging.datasets.parsing.split_names import folder_split, is_container
+from fedward_imaging.datasets.parsing.words import Words, folders_of, words_of
 from fedward_imaging.datasets.splits.lists.listings import Listing
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_imaging.datasets.words import Words, folders_of, words_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Sequence
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT, SPLIT, Description
+from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.refusals import ExplainedError, setting
 from fedward_imaging.datasets.splits.lists.search import Source, Verdict, disputed_cases, splits_by_case
-from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import HELD_OUT_SPLITS, Split

@@ -13,12 +13,14 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from pathlib import Path
 
-from fedward_imaging.datasets import split_names
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, own_keys
-from fedward_imaging.datasets.documents import PROSE_ENDINGS, TEXT_TABLES, format_of, title_of
+from fedward_imaging.datasets.parsing import split_names
+from fedward_imaging.datasets.parsing.documents import PROSE_ENDINGS, TEXT_TABLES, format_of, title_of
+from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_of
+from fedward_imaging.datasets.parsing.table import TableFile, is_named_labels
+from fedward_imaging.datasets.parsing.words import folders_of, relative_path
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.split_names import plain_split_of, split_of
 from fedward_imaging.datasets.splits.lists.contents import (
     Document,
     UnreadableError,
@@ -30,8 +32,6 @@ from fedward_imaging.datasets.splits.lists.contents import (
 from fedward_imaging.datasets.splits.lists.listings import Listing, Wording, is_plain_name, listings_in
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.table import TableFile, is_named_labels
-from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER

@@ -1,0 +1,67 @@
+"""Match an external site's only channel and only label to those of the model, if either side has not named its own.
+
+A plain folder with `images/` and `masks/` has the channel "image" and the label "foreground". Two different names that
+people have chosen are never matched.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets.cases import T
+from fedward_imaging.datasets.checking.colours import COLOURS
+from fedward_imaging.datasets.legend.inference import FOREGROUND
+from fedward_imaging.datasets.names import UNNAMED_CHANNEL
+from fedward_protocol.findings import Code, SiteFinding
+from fedward_protocol.plan import Data
+
+
+def with_names_of_model(folder: CaseTable, channels: Sequence[str], data: Data) -> CaseTable:
+    """Return the dataset with the job's names for its only channel and label, and a notice for each match."""
+    return _with_label(_with_channel(folder, channels), data)
+
+
+def _with_channel(folder: CaseTable, channels: Sequence[str]) -> CaseTable:
+    own = {name for case in folder.cases for name in case.images}.difference(COLOURS)
+    names = _matched(own, channels, UNNAMED_CHANNEL)
+    if not names or channels[0] in COLOURS:
+        return folder
+    return replace(
+        folder,
+        cases=tuple(replace(case, images=_renamed(case.images, names)) for case in folder.cases),
+        test_cases=tuple(replace(case, images=_renamed(case.images, names)) for case in folder.test_cases),
+        channels=tuple(names.get(name, name) for name in folder.channels),
+        notices=(*folder.notices, _notice("channel", channels[0])),
+    )
+
+
+def _with_label(folder: CaseTable, data: Data) -> CaseTable:
+    wanted = sorted({name for labels in (data.regions or {}).values() for name in labels})
+    names = _matched(folder.label_values, wanted, FOREGROUND)
+    has_named_masks = any(case.masks for case in folder.cases)
+    if not names or has_named_masks or folder.undrawn:
+        return folder
+    return replace(
+        folder,
+        labels=_renamed(folder.labels, names),
+        label_values=_renamed(folder.label_values, names),
+        named_by=_renamed(folder.named_by, names),
+        notices=(*folder.notices, _notice("label", wanted[0])),
+    )
+
+
+def _matched(own: Collection[str], wanted: Collection[str], unnamed: str) -> dict[str, str]:
+    """Map the dataset's name to the model's, if each has one name and exactly one of the two is `unnamed`."""
+    is_match = len(own) == len(wanted) == 1 and (unnamed in own) != (unnamed in wanted)
+    return dict(zip(own, wanted, strict=True)) if is_match else {}
+
+
+def _renamed(values: Mapping[str, T], names: Mapping[str, str]) -> dict[str, T]:
+    return {names.get(name, name): value for name, value in values.items()}
+
+
+def _notice(kind: str, name: str) -> SiteFinding:
+    message = f'the only {kind} is treated as the model\'s "{name}"'
+    return SiteFinding.of(Code.NAMES_MATCHED, 1, message, "Make sure that they mean the same.")

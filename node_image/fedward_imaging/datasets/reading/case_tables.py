@@ -1,0 +1,265 @@
+"""List the cases of a table with the columns "image" and "mask", for files whose names follow no pattern."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.case_table import CaseTable, Unused
+from fedward_imaging.datasets.cases import Case, Exclusion, Volume
+from fedward_imaging.datasets.description import CaseFiles, Description
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.parsing.path_patterns import CASE, CHANNEL, CLASS, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.parsing.split_names import split_within
+from fedward_imaging.datasets.parsing.table import Row, Table
+from fedward_imaging.datasets.parsing.words import relative_path
+from fedward_imaging.datasets.reading.case_list import channel_of, list_cases, mask_files
+from fedward_imaging.datasets.reading.conventions import is_named_mask, mentions_masks
+from fedward_imaging.datasets.refusals import ExplainedError
+from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.case_columns import (
+    ANY_CLASS,
+    IMAGE,
+    LABEL_MAP,
+    LEFT_OUT,
+    MASK,
+    MASK_LABEL,
+    NAME_SEPARATOR,
+    OTHER_NAMES,
+    exclusion_in,
+    scan_heading,
+)
+from fedward_imaging.datasets.tables.label_table import split_in
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table_search import (
+    are_splits,
+    declared_tables,
+    readable_tables,
+    table_in,
+    table_split,
+)
+from fedward_imaging.samples import evenly
+from fedward_protocol.datasets import name_index
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.findings import Code, SiteFinding, finding_about
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.splits import Split
+from fedward_protocol.text import listed
+
+_NOTES = (OTHER_NAMES, SPLIT, ANY_CLASS, LEFT_OUT)
+_SAMPLE = 200
+
+
+class _Images:
+    """Finds the image file that a table's cell names."""
+
+    def __init__(self, base: Path, paths: Sequence[Path]) -> None:
+        self.base = base
+        self.paths = paths
+        self._known = set(self.paths)
+        self._index = RowIndex(base, [Case(stem_of(path.name), {IMAGE: Volume(path)}, None) for path in self.paths])
+
+    def find(self, table: Table, cell: str, *, is_mask: bool) -> list[Path]:
+        for folder in (table.path.parent, self.base):
+            if (path := folder / cell.replace("\\", "/")) in self._known:
+                return [path]
+        found = [self.paths[position] for position in self._index.find(cell)] if cell else []
+        return [path for path in found if is_named_mask(self.base, path) == is_mask] or found
+
+    def only(self, table: Table, row: Row, column: int, *, is_mask: bool) -> Path | None:
+        found = self.find(table, columns.identifier_in(table, row, column), is_mask=is_mask)
+        if len(found) > 1:
+            detail = f"has a name in line {row.line} that fits {len(found)} files"
+            raise table.invalid(detail, "give the file with its folder and ending")
+        return found[0] if found else None
+
+
+def tabled_cases(snapshot: Snapshot) -> CaseTable:
+    """Return the cases of the tables that dataset.json gives as "caseTable".
+
+    Rows with the same image, or with the same "case" if there is a column "channel", make one case.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
+    """
+    description = snapshot.description
+    images = _Images(description.folder, snapshot.images)
+    paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
+    is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
+    entries: dict[object, CaseFiles] = {}
+    notes: dict[Path, list[dict[str, str]]] = defaultdict(list)
+    lost = []
+    telling: list[str] = []
+    for path in paths:
+        table = table_in(snapshot, path, [MASK, description.mask_column or MASK, *description.columns.values()])
+        positions = _columns(table, description)
+        split = table_split(description.folder, path) if is_one_per_split else None
+        joined: dict[tuple[Path, str], dict[Path, Row]] = defaultdict(dict)
+        for row in table.rows:
+            scan = images.only(table, row, positions[IMAGE], is_mask=False)
+            has_mask = bool(columns.class_in(row.cells[positions[MASK]]))
+            mask = images.only(table, row, positions[MASK], is_mask=True) if has_mask else None
+            if scan is None or scan == mask or (has_mask and mask is None):
+                lost.append(f"{path.name}, line {row.line}")
+                continue
+            values = ({SPLIT: split} if split else {}) | _values(table, row, positions)
+            channel = channel_of(values.pop(CHANNEL, ""), description)
+            label = values.pop(LABEL, "")
+            if (mask and LABEL in positions and not label) or (channel and CASE not in values):
+                raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}', "fill it in")
+            label = "" if label == LABEL_MAP else label
+            entry = entries.setdefault((values.get(PATIENT), values[CASE]) if channel else scan, CaseFiles(values))
+            if entry.values != values:
+                raise table.invalid(f"gives a scan another case, patient or split in line {row.line}", "keep one")
+            entry.cohort = row.cells[positions[SPLIT]] if SPLIT in positions else path.stem
+            notes[scan].append({role: row.cells[positions[role]] for role in _NOTES if role in positions})
+            if (channel, scan) not in entry.scans:
+                entry.scans.append((channel, scan))
+            if mask and (label, mask) not in entry.masks:
+                entry.masks.append((label, mask))
+                joined[entry.scans[0][1], label][mask] = row
+        telling += _telling_columns(table, positions.values(), [list(rows.values()) for rows in joined.values()])
+    if not entries:
+        raise table.invalid("has no row whose image and mask are in the folder", "give their paths from the table")
+    found = list_cases(snapshot, description, list(entries.values()))
+    cases = [_with_notes(case, [row for path in case.image_files for row in notes[path]]) for case in found.cases]
+    message = "rows of the table of cases name a file that is not in the folder, and are left out"
+    notices = finding_about(lost, Code.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
+    notices += _shared_mask_notices(found.cases)
+    telling = list(dict.fromkeys(telling))
+    notices += finding_about(
+        [case.name for case in found.cases if telling and len(mask_files(case)) > max(len(case.masks), 1)],
+        Code.LABELS_ASSUMED,
+        "the masks in several rows of a scan are joined, although a column tells them apart",
+        f'If it names readers, keep the rows of one. If it names labels, rename it to "{MASK_LABEL}":',
+        listed(telling),
+    )
+    unused = dict.fromkeys(images.paths, Unused.NO_CASE)
+    return replace(
+        found,
+        cases=tuple(case for case in cases if case.exclusion is not Exclusion.TEST_SCAN),
+        test_cases=tuple(replace(case, exclusion=None) for case in cases if case.exclusion is Exclusion.TEST_SCAN),
+        notices=found.notices + notices,
+        unused=unused,
+        case_tables=tuple(paths),
+        sources={"cases": listed(path.name for path in paths)},
+    )
+
+
+def _with_notes(case: Case, rows: Sequence[Mapping[str, str]]) -> Case:
+    """Give a case its other names and its class, and leave it out if any of its rows says so."""
+    names = [name.strip() for row in rows for name in row.get(OTHER_NAMES, "").split(NAME_SEPARATOR) if name.strip()]
+    exclusions = {exclusion_in(row.get(LEFT_OUT, "")) for row in rows}
+    exclusion = next((each for each in Exclusion if each in exclusions), None)
+    is_unused = any(class_name(row.get(SPLIT, "")) == Split.UNUSED for row in rows)
+    classes = {class_name(cell): cell for row in rows if (cell := columns.class_in(row.get(ANY_CLASS, "")))}
+    if len(classes) > 1:
+        cause = "the table of cases gives one case different classes"
+        raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, f"{cause} ({case.name})", "make its rows agree")
+    aliases = tuple(dict.fromkeys([*case.aliases, *names]))
+    split = Split.UNUSED if is_unused else case.split
+    given = {CLASS: next(iter(classes.values()))} if classes else {}
+    return replace(case, aliases=aliases, exclusion=exclusion, split=split, classes=given)
+
+
+def lists_masks(snapshot: Snapshot) -> bool:
+    """Return whether dataset.json has a "caseTable" that gives masks, or that may do so once it can be read."""
+    if not snapshot.description.case_tables:
+        return False
+    try:
+        return any(map(mask_files, tabled_cases(snapshot).cases))
+    except RefusedError:
+        return True
+
+
+def linking_tables(snapshot: Snapshot) -> Iterator[dict[str, str]]:
+    """For each table with a column of scans and one of masks, yield the dataset.json fields that would use it."""
+    description = snapshot.description
+    paths = readable_tables(snapshot)
+    images = _Images(description.folder, snapshot.images if paths else [])
+    for path in paths:
+        with suppress(RefusedError):  # nothing shows that it lists cases
+            for scan, mask in _linked_columns(table_in(snapshot, path, [MASK]), images):
+                fields = {"caseTable": relative_path(description.folder, path)}
+                is_usual = (class_name(scan), class_name(mask)) == (IMAGE, MASK)
+                yield fields if is_usual else fields | {"scanColumn": scan, "maskColumn": mask}
+
+
+def _telling_columns(table: Table, read: Collection[int], joined: Sequence[Sequence[Row]]) -> Iterator[str]:
+    """Yield the names of unused columns that may tell apart several masks of one scan, such as a label or an observer.
+
+    Such a column has few distinct values, and differs within a group of `joined` rows, which share a scan.
+    """
+    for column, name in enumerate(table.columns):
+        do_values_recur = 2 * len(set(table.values(column))) <= len(table.rows)
+        differs = any(len({row.cells[column] for row in rows}) > 1 for rows in joined)
+        if name and column not in read and do_values_recur and differs:
+            yield name
+
+
+def _shared_mask_notices(cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
+    masks = {case.name: {path for _, path in mask_files(case)} for case in cases}
+    owners = Counter(path for paths in masks.values() for path in paths)
+    return finding_about(
+        [name for name, paths in masks.items() if any(owners[path] > 1 for path in paths)],
+        Code.CASES_REPEATED,
+        "the table of cases gives several cases the same mask",
+        'Correct their rows. If these scans are the channels of one case, add the columns "case" and "channel".',
+    )
+
+
+def _linked_columns(table: Table, images: _Images) -> list[tuple[str, str]]:
+    def files_in(column: int, *, is_mask: bool) -> set[Path]:
+        cells = [cell for cell in evenly(table.values(column), _SAMPLE) if not cell.isdecimal()]
+        found = (images.find(table, cell, is_mask=is_mask) for cell in cells)
+        return {paths[0] for paths in found if len(paths) == 1}
+
+    scans = {}
+    masks = {}
+    for column, name in enumerate(table.columns):
+        if name and (paths := files_in(column, is_mask=mentions_masks(name))):
+            if mentions_masks(name) or all(is_named_mask(images.base, path) for path in paths):
+                masks[name] = paths
+            else:
+                scans[name] = paths
+    return [(scan, mask) for scan in scans for mask in masks if 2 * len(scans[scan] & masks[mask]) < len(masks[mask])]
+
+
+def _columns(table: Table, description: Description) -> dict[str, int]:
+    names = {IMAGE: scan_heading(table, description), MASK: description.mask_column or MASK}
+    if not all(columns.has_column(table, name) for name in names.values()):
+        cause = 'lacks the column "image" or "mask"'
+        remedy = 'give their names as "scanColumn" and "maskColumn" in dataset.json'
+        raise columns.ColumnMissingError(table, cause, remedy)
+    names |= {
+        CHANNEL: CHANNEL,
+        LABEL: MASK_LABEL,
+        CASE: CASE,
+        OTHER_NAMES: OTHER_NAMES,
+        ANY_CLASS: ANY_CLASS,
+        LEFT_OUT: LEFT_OUT,
+    }
+    positions: dict[str, int | None] = {
+        role: columns.declared_column(table, name, role)
+        for role, name in names.items()
+        if columns.has_column(table, name)
+    }
+    positions[PATIENT] = columns.column_for(table, PATIENT, name_index.PATIENT, description)
+    positions[SPLIT] = columns.column_for(table, SPLIT, columns.SPLIT, description)
+    return {
+        role: position
+        for role, position in positions.items()
+        if position is not None and (role != LABEL or table.values(position))
+    }
+
+
+def _values(table: Table, row: Row, positions: dict[str, int]) -> dict[str, str]:
+    roles = [role for role in (PATIENT, CASE, CHANNEL, LABEL) if role in positions]
+    values = {role: columns.identifier_in(table, row, positions[role]) for role in roles}
+    if SPLIT in positions:
+        values[SPLIT] = split_within(row.cells[positions[SPLIT]]) or split_in(table, row, positions[SPLIT])
+    return {role: value for role, value in values.items() if columns.class_in(value)}
