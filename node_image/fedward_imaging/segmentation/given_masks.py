@@ -7,11 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Labels, Volume
+from fedward_imaging.datasets.checking.label_maps import read_label_map
+from fedward_imaging.datasets.checking.scans import Scan, with_images
 from fedward_imaging.datasets.description import DESCRIPTION
-from fedward_imaging.datasets.files import distinct_images
+from fedward_imaging.datasets.parsing.files import distinct_images
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.voxels.label_maps import read_label_map
-from fedward_imaging.datasets.voxels.scans import Scan, with_images
 from fedward_imaging.io.formats import without_ending
 from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError

@@ -10,12 +10,12 @@ import numpy as np
 import fedward
 from fedward.forkserver import exit_if_forked
 from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.checking.scans import Scan, read_case, size_of
 from fedward_imaging.datasets.job_cases import Listed, cases_of_job, reported_counts
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.regions import region_codes
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.traits import traits_of
-from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
+from fedward_imaging.datasets.views.traits import traits_of
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_node.trainer.programs.subgroups import CaseGroups
