@@ -25,9 +25,9 @@ def dice_by_patient(data: Path, predictions: Path, prefix: str = "") -> dict[str
         if case.exclusion:
             continue
         predicted = read(predictions / f"{prefix}{case.label.path.name if case.label else f'{case.name}.nii.gz'}")
-        for label, value in dataset.folder.label_values.items():
+        for label, value in dataset.table.label_values.items():
             drawn = read((case.label or case.masks[label]).path)
-            truth = drawn == value if case.label and len(dataset.folder.label_values) > 1 else drawn > 0
+            truth = drawn == value if case.label and len(dataset.table.label_values) > 1 else drawn > 0
             if size := np.sum(truth) + np.sum(predicted == value):
                 scores[case.patient].append(2 * np.sum(truth & (predicted == value)) / size)
     return {patient: float(np.mean(values)) for patient, values in scores.items()}

@@ -43,7 +43,7 @@ def write_case_file(path: Path, report: CheckReport) -> str:
         raise InputError(f"--cases {path}: {explain(refused)}") from None
     except OSError as error:
         raise InputError(f"--cases {path}: {error.strerror}") from None
-    folder = survey.checked.dataset.folder.description.folder
+    folder = survey.checked.dataset.table.description.folder
     fields = (f"  {json.dumps(key)}: {json.dumps(value)}" for key, value in written.description.items())
     return "\n".join(
         [

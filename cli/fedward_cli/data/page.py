@@ -80,7 +80,7 @@ def _cases(
 
     `palette` collects each label's colour, so that a label has the same colour in all datasets.
     """
-    folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).folder
+    folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).table
     cases = {case.name: case for case, _ in found.cases_used}
     drawn = [report.data.lesion] if report.data.lesion else list(folder.label_values)
     colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in drawn}

@@ -191,14 +191,14 @@ def _split(site: str, dataset: Dataset, earlier: EarlierCases | None) -> _Site:
     checked = dataset.check(case_reader(dataset.channels, reading_threads()))
     used = used_after(checked, earlier) if earlier else checked.used
     if not used:
-        root = shlex.quote(str(dataset.folder.root))
+        root = shlex.quote(str(dataset.table.root))
         raise InputError(f"{site} has no usable case; for details run: fedward data check {root}")
-    counts = Counter(case.name for case in dataset.folder.cases)
+    counts = Counter(case.name for case in dataset.table.cases)
     if repeated := sorted({each.case.name for each in used if counts[each.case.name] > 1}):
         raise InputError(f"{site}: several cases have the name {listed(repeated)}; give each case its own name")
     return _Site(
         members=tuple(Member(site, each.case.name, each.patient, each.split) for each in used),
-        unclassified=frozenset(each.case.name for each in used if dataset.folder.is_unclassified(each.case)),
+        unclassified=frozenset(each.case.name for each in used if dataset.table.is_unclassified(each.case)),
         is_flat=used[0].checked.is_flat,
         has_lots=bool(checked.near_copies.pairs or checked.drawn_with),
     )

@@ -145,7 +145,7 @@ def split_dataset(
     snapshot = take_snapshot(source, out).model_copy(update={"is_random": by is None or skew is not None})
     try:
         dataset = _open_with_test_cases(source, Selection.for_check(data, targets=wanted_targets(targets)))
-        folder = dataset.folder
+        folder = dataset.table
         classes, notices = _classes(folder)
         if patient_pattern and not any(find_patient(patient_pattern, normal_name(case.name)) for case in folder.cases):
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
@@ -229,24 +229,24 @@ def _is_same(name: str, other: str | None) -> bool:
     return other is not None and class_name(name) == class_name(other)
 
 
-def _column(folder: CaseTable, data: Data, by: str | None, targets: Sequence[str]) -> Column:
+def _column(table: CaseTable, data: Data, by: str | None, targets: Sequence[str]) -> Column:
     """Return the column in which the sites are to differ: `by`, or else the only target."""
     if by is None:
         if len(targets) != 1:
             choice = f"one of {listed(targets)}" if targets else "a column of labels.csv"
             raise InputError(f"--skew needs one column of classes; add --by with {choice}")
         by = targets[0]
-    if target := next((name for name in folder.targets if _is_same(name, by)), None):
-        return _target_column(folder, target)
-    values, _ = read_column(folder, data, by)
+    if target := next((name for name in table.targets if _is_same(name, by)), None):
+        return _target_column(table, target)
+    values, _ = read_column(table, data, by)
     if not values:
         raise InputError(f'--by {by}: no table of the dataset has values in such a column; add "{by}" to labels.csv')
     spellings = {class_name(value): value for value in sorted(values.values(), reverse=True)}
     return Column(by, {case: spellings[class_name(value)] for case, value in values.items()})
 
 
-def _target_column(folder: CaseTable, target: str) -> Column:
-    return Column(target, {case.name: case.classes[target] for case in folder.cases if target in case.classes})
+def _target_column(table: CaseTable, target: str) -> Column:
+    return Column(target, {case.name: case.classes[target] for case in table.cases if target in case.classes})
 
 
 def _counts(column: Column, cases: Sequence[Case]) -> dict[str, int]:
@@ -255,16 +255,16 @@ def _counts(column: Column, cases: Sequence[Case]) -> dict[str, int]:
     return {value: counts[value] for value in sorted(set(column.values.values()), key=class_name)}
 
 
-def _classes(folder: CaseTable) -> tuple[Classes | None, list[SiteFinding]]:
+def _classes(table: CaseTable) -> tuple[Classes | None, list[SiteFinding]]:
     """Return the classes to copy with the split dataset (None if there are none), and any warnings.
 
     A dataset that is split for segmentation may also have a table of classes. If that table gives no classes, it is
     copied like any other, and a warning says why.
     """
-    if folder.targets:
-        return Classes(folder), []
+    if table.targets:
+        return Classes(table), []
     try:
-        classified = classes_beside(folder.snapshot)
+        classified = classes_beside(table.snapshot)
         return Classes(classified) if classified else None, []
     except RefusedError as refused:
         shown = at_site(refused)

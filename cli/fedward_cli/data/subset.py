@@ -62,20 +62,20 @@ class Source:
         return Path(os.path.relpath(path, self.base))
 
 
-def read_source(root: Path, folder: CaseTable, classes: Classes | None = None) -> Source:
+def read_source(root: Path, table: CaseTable, classes: Classes | None = None) -> Source:
     """Collect what the subsets of a dataset have in common."""
-    files = folder.snapshot.files
-    description = folder.description
-    used = {path for case in folder.cases for path in _files(case)}
+    files = table.snapshot.files
+    description = table.description
+    used = {path for case in table.cases for path in _files(case)}
     base = os.path.commonpath([os.path.normpath(path.absolute()) for path in (description.folder, *used)])
     beside = [path for path in files if path.parent in (root, description.folder) and path not in used]
     inferred: dict[str, Any] = {}
-    if folder.has_masks and folder.format not in LISTED_FORMATS and not description.background:
-        inferred["labels"] = declaration_of(folder)
-    if folder.targets and folder.channels == COLOURS and not description.channels:
+    if table.has_masks and table.format not in LISTED_FORMATS and not description.background:
+        inferred["labels"] = declaration_of(table)
+    if table.targets and table.channels == COLOURS and not description.channels:
         inferred["channel_names"] = {"0": "rgb"}
     credited = tuple(path for path in beside if _CREDITS.match(path.name) and path.is_file())
-    return Source(folder, Path(base), description.document, inferred, credited, classes)
+    return Source(table, Path(base), description.document, inferred, credited, classes)
 
 
 def write_subset(
@@ -207,7 +207,7 @@ def _read_back(source: Source, used: Sequence[Case], unlabelled: Sequence[Case],
     try:
         targets = dict.fromkeys(source.folder.targets, ())
         task = task_of_job(None, has_targets=bool(targets))
-        copy = open_dataset(target, Selection(task=task, targets=targets, may_lack_channels=True)).folder
+        copy = open_dataset(target, Selection(task=task, targets=targets, may_lack_channels=True)).table
         read_case(
             copy, next((case for case in copy.cases if frozenset(case.files) in wanted), copy.cases[0]), copy.channels
         )

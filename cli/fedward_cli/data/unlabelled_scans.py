@@ -19,7 +19,7 @@ from fedward_protocol.splits import Split
 
 def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[Case]:
     """Return the scans that a job would use if they had labels, with their patient and any declared split."""
-    folder = checked.dataset.folder
+    folder = checked.dataset.table
     # At a site, which would not get the mask that is lost or misnamed, such a scan could count as healthy.
     may_have_lost_masks = folder.description.missing_is_empty or bool(folder.stray_masks)
     doubtful = checked.dataset.may_have_opted_out()
@@ -49,7 +49,7 @@ def _outside_the_cases(source: Path, checked: CheckedDataset[None]) -> Iterator[
         scan.patient_or_name: patient_of_file[scan.image_files] for scan in scans if scan.image_files in patient_of_file
     }
     for scan in scans:
-        lacks_mask = all(dataset.folder.unused.get(path) is Unused.NO_MASK for path in scan.image_files)
+        lacks_mask = all(dataset.table.unused.get(path) is Unused.NO_MASK for path in scan.image_files)
         if scan.images and lacks_mask and scan.exclusion is None and scan.split is not Split.UNUSED:
             patient = known.get(scan.patient_or_name, scan.patient_or_name)
             yield replace(scan, patient=patient, needs_no_label=False)

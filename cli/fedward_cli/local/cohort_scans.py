@@ -85,7 +85,7 @@ def _read(site: RunSite, members: Sequence[Member]) -> dict[Member, bytes]:
     read = case_reader(dataset.channels, reading_threads())
 
     signatures = {}
-    for checked in read(replace(dataset.folder, cases=cases)):
+    for checked in read(replace(dataset.table, cases=cases)):
         member = wanted[pseudonym(key, checked.case.name)]
         if checked.image_digest is None:
             # The case cannot be read any more.

@@ -144,7 +144,7 @@ class _Site:
         except RefusedError as error:
             raise InputError(f"{name}: {error}") from error
         cases = [each.case for each in checked.cases if each.split is Split.TEST]
-        return cls(name, cases, declared_test & {case.name for case in cases}, dataset.folder.labels)
+        return cls(name, cases, declared_test & {case.name for case in cases}, dataset.table.labels)
 
 
 def _check_labels(masks: MaskFolder, sites: Mapping[str, _Site]) -> None:

@@ -54,14 +54,14 @@ def load_features(
     def keep(scan: Scan) -> Features:
         return backbone.submit(compute, pictures_of_scan(scan, plan)).result()
 
-    def check(folder: CaseTable) -> list[Checked[Features]]:
-        needs = preparing_bytes(folder, plan, classification_footprint)
-        is_halved = halves_features(len(folder.cases), head_inputs(plan), is_private=is_private)
+    def check(table: CaseTable) -> list[Checked[Features]]:
+        needs = preparing_bytes(table, plan, classification_footprint)
+        is_halved = halves_features(len(table.cases), head_inputs(plan), is_private=is_private)
 
         def check_one(position: int) -> Checked[Features]:
-            return store.check(folder, folder.cases[position], channels, keep, is_halved)
+            return store.check(table, table.cases[position], channels, keep, is_halved)
 
-        return check_each(folder, check_one, needs, threads)
+        return check_each(table, check_one, needs, threads)
 
     with thread_with_all_cores() as backbone, one_torch_thread():
         split = _load(job, plan, lambda dataset: dataset.check(check))

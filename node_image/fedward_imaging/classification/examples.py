@@ -106,7 +106,7 @@ def write_examples(
     predicted = _stored_probabilities(scores.of_scans, plan) if scores else {}
     if not predicted:
         for example in evenly(held_out, _MAX_VOLUMES if has_volumes(plan.training) else _MAX_PICTURES):
-            pictures = pictures_of_scan(read_case(dataset.folder, example.kept, dataset.channels), plan)
+            pictures = pictures_of_scan(read_case(dataset.table, example.kept, dataset.channels), plan)
             logarithms = log_probabilities(classifier.logits(classifier.inputs(pictures))[None], counts)
             predicted[example.case.name] = [np.exp(each[0]) for each in logarithms]
 
@@ -121,7 +121,7 @@ def write_examples(
     chosen = _chosen(answers, count)
     arrays: dict[str, NDArray[Any]] = {"labels": np.array([f"case {number + 1}" for number in range(len(chosen))])}
     for index, (rank, answer) in enumerate(chosen):
-        scan = read_case(dataset.folder, answer.case, dataset.channels)
+        scan = read_case(dataset.table, answer.case, dataset.channels)
         explained = explained_class(answer.probabilities, answer.predicted)
         direction = class_direction(counts, answer.target, explained)
         found = heat_map(scan, classifier.evidence(pictures_of_scan(scan, plan), direction), plan)

@@ -80,13 +80,13 @@ class Origin:
     """Where a case of a pool comes from.
 
     Attributes:
-        folder: the dataset of the case's site.
+        table: the cases of its site.
         case: the case as that dataset has it.
         patient: the patient's name in the pool.
     """
 
     site: str
-    folder: CaseTable = field(repr=False)
+    table: CaseTable = field(repr=False)
     case: Case
     patient: str
     split: Split
@@ -185,7 +185,7 @@ class CaseTable:
 
     def home_of(self, case: Case) -> CaseTable:
         """Return the dataset whose labels a case is read with: in a pool that of its site, and otherwise this one."""
-        return self.origins[case.name].folder if self.origins else self
+        return self.origins[case.name].table if self.origins else self
 
     def in_own_spelling(self, legend: Labels) -> Labels:
         """Return a scan's legend with the names of this dataset's labels, which a pool's sites may spell otherwise."""

@@ -197,8 +197,8 @@ def find_separate_masks(
     if not masks:
         raise RefusedError(Reason.LABEL_MISSING, "has no mask", "expected NIfTI, NRRD, MetaImage, PNG or TIFF")
     # All masks count, because those of the given scans alone might lack the lesion and show only an organ.
-    folder = masks_without_scans(root, masks, files, predicted)
-    by_path = {mask.files[0]: mask for mask in folder.cases}
+    table = masks_without_scans(root, masks, files, predicted)
+    by_path = {mask.files[0]: mask for mask in table.cases}
     paired = []
     found = pair_separate_masks(root, list(by_path), scans, series, are_predicted=bool(predicted))
     for scan in found:
@@ -206,7 +206,7 @@ def find_separate_masks(
         mask = by_path[scan.label.path]
         assert mask.label is not None
         paired.append(replace(mask, images=scan.images, label=replace(mask.label, further=scan.label.further)))
-    notices = folder.notices
+    notices = table.notices
     if loose := loose_pairs(root, [scan for scan in found if scan.name not in series]):
         # Unlike the two folders of a dataset, these may have nothing in common but their numbering.
         image, label = loose[0]
@@ -215,7 +215,7 @@ def find_separate_masks(
             f"{image.name}; check that these masks were drawn on these scans"
         )
         notices += (SiteFinding.of(Code.LABELS_ASSUMED, len(loose), message, ""),)
-    return replace(folder, cases=tuple(paired), notices=notices)
+    return replace(table, cases=tuple(paired), notices=notices)
 
 
 def masks_without_scans(root: Path, masks: Sequence[Case], files: Sequence[Path], known: Labels) -> CaseTable:

@@ -30,7 +30,7 @@ _log = logging.getLogger(__name__)
 class Listed(Generic[T]):
     """A case that a job uses, with its split. `kept` is its scan as the caller's function has preprocessed it."""
 
-    folder: CaseTable
+    table: CaseTable
     case: Case
     patient: str
     split: Split
@@ -92,10 +92,10 @@ def cases_of_job(checked: CheckedDataset[T]) -> JobCases[T]:
     Raises:
         RefusedError: no case is left to train on, or `data.unreadableCases` is stop and a case cannot be used.
     """
-    folder = checked.dataset.folder
+    table = checked.dataset.table
     selection = checked.dataset.selection
     notices = checked.notices()
-    _log_warnings(folder, checked.read, notices)
+    _log_warnings(table, checked.read, notices)
     skipped = _count_skipped(checked.read, selection.data)
     members = _members(checked)
     if not (_in_split(members, Split.TRAINING) or selection.is_external):
@@ -105,8 +105,8 @@ def cases_of_job(checked: CheckedDataset[T]) -> JobCases[T]:
         raise RefusedError(
             Reason.DATASET_EMPTY, "the model has seen every usable case", "evaluate it on other patients"
         )
-    listed = [each for each in members if not folder.is_unclassified(each.case)]
-    unclassified = [each for each in members if folder.is_unclassified(each.case)]
+    listed = [each for each in members if not table.is_unclassified(each.case)]
+    unclassified = [each for each in members if table.is_unclassified(each.case)]
     training = _in_split(listed, Split.TRAINING)
     # A private job goes on, because this refusal would show that the only such patient is held out.
     if not (training or selection.is_external or selection.counts_empty_targets):
@@ -159,7 +159,7 @@ def _candidates(checked: CheckedDataset[T]) -> list[Candidate]:
 def _members(checked: CheckedDataset[T]) -> list[Listed[T]]:
     dataset = checked.dataset
     return [
-        Listed(dataset.folder, each.case, each.patient, split, each.checked.kept)
+        Listed(dataset.table, each.case, each.patient, split, each.checked.kept)
         for each, split in zip(checked.cases, dataset.enrolment.place(_candidates(checked)), strict=True)
         if split.is_used and each.checked.kept is not None
     ]
@@ -180,9 +180,9 @@ def _count_skipped(read: Sequence[Checked[Any]], data: Data) -> int:
     return len(problems)
 
 
-def _log_warnings(folder: CaseTable, found: list[Checked[T]], notices: list[SiteFinding]) -> None:
-    if folder.snapshot.unopened:
-        _log.warning("%d folders cannot be opened and are left out", folder.snapshot.unopened)
+def _log_warnings(table: CaseTable, found: list[Checked[T]], notices: list[SiteFinding]) -> None:
+    if table.snapshot.unopened:
+        _log.warning("%d folders cannot be opened and are left out", table.snapshot.unopened)
     for each in found:
         if each.problem is not None:
             _log.warning("case %s cannot be used: %s", each.case.name, each.problem)

@@ -97,13 +97,13 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
     if not (declares_patients or has_opt_outs or declared.has_exclusions or declared.has_damaged_classes):
         return None
     try:
-        folder = declared.record_in(find_unlabelled(snapshot, declared.foreign))
+        table = declared.record_in(find_unlabelled(snapshot, declared.foreign))
     except RefusedError:
         if declared.describes_patients:
             raise
         return None  # the table may be the program's own
-    dataset = Dataset(folder, selection)
-    if declared.has_damaged_classes or any(case.patient for case in folder.cases):
+    dataset = Dataset(table, selection)
+    if declared.has_damaged_classes or any(case.patient for case in table.cases):
         return dataset
     if any(unread.cases for unread in dataset.unread_declarations()):
         # The program is stopped if it lists one of these cases.
@@ -113,7 +113,7 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
 
 def notices_for_program(dataset: Dataset) -> list[SiteFinding]:
     """Return the warnings about the declarations that are not read, and about the scans that their gaps leave out."""
-    notices = [notice for notice in dataset.folder.notices if notice.is_about_unread_file]
+    notices = [notice for notice in dataset.table.notices if notice.is_about_unread_file]
     if dataset.selection.data.is_unlabelled:
         left_out = [row.name for row in dataset.declared() if row.exclusion is Exclusion.NO_PATIENT]
     else:
@@ -129,7 +129,7 @@ def find_labels(root: Path, layout: str) -> CaseTable:
     """
     if is_pool(root):
         selection = replace(Selection.for_check(layout=layout), task=task_of_job(None, has_targets=False))
-        return replace(open_dataset(root, selection).folder, cases=(), origins={})
+        return replace(open_dataset(root, selection).table, cases=(), origins={})
     snapshot = Snapshot.take(root, layout)
     read_declared_files(snapshot)
     return replace(find_cases(snapshot), cases=(), test_cases=())
@@ -196,6 +196,6 @@ def classes_beside(snapshot: Snapshot) -> CaseTable | None:
         return find_classified(snapshot)
     if any(map(is_table, files)) or snapshot.description.targets:
         with suppress(RefusedError):
-            folder = find_classified(snapshot)
-            return folder if folder.table or folder.description.targets else None
+            table = find_classified(snapshot)
+            return table if table.table or table.description.targets else None
     return None

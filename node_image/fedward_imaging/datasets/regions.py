@@ -73,22 +73,22 @@ def region_codes(
     return codes, np.stack([np.frombuffer(part, np.uint8) for part in parts])
 
 
-def undrawn_regions(folder: CaseTable, data: Data) -> tuple[bool, ...]:
+def undrawn_regions(table: CaseTable, data: Data) -> tuple[bool, ...]:
     """Return for each of the job's regions whether it needs a label that this site declares not to have drawn."""
-    regions = _region_labels(folder.labels, data, may_list=not folder.named_by)
+    regions = _region_labels(table.labels, data, may_list=not table.named_by)
 
     def is_undrawn(names: Sequence[str]) -> bool:
-        drawn = {value for name in names if name not in folder.undrawn for value in folder.labels[name]}
-        undrawn = [folder.labels[name] for name in names if name in folder.undrawn]
+        drawn = {value for name in names if name not in table.undrawn for value in table.labels[name]}
+        undrawn = [table.labels[name] for name in names if name in table.undrawn]
         return not all(values and drawn.issuperset(values) for values in undrawn)
 
     return tuple(map(is_undrawn, regions))
 
 
-def check_labels(folder: CaseTable, data: Data) -> None:
+def check_labels(table: CaseTable, data: Data) -> None:
     """Raise RefusedError (LABEL_CONVENTION) if a dataset lacks the labels that the job's regions need."""
-    sites = {origin.site: origin.folder for origin in folder.origins.values()}
-    for home in sites.values() or [folder]:
+    sites = {origin.site: origin.table for origin in table.origins.values()}
+    for home in sites.values() or [table]:
         region_codes(home.labels, data, may_list=not home.named_by)
         if all(undrawn_regions(home, data)):
             raise RefusedError(Reason.LABEL_CONVENTION, ALL_REGIONS_UNDRAWN)

@@ -57,7 +57,7 @@ def draw_case(case: Listed[Any], plan: Plan, sections: Sequence[Section] = ()) -
     """
     channels = wanted_channels(plan.data)
     try:
-        scan = read_case(case.folder, case.case, channels)
+        scan = read_case(case.table, case.case, channels)
     except RefusedError as refused:
         _log.warning("a doubtful case gets no picture, because it can no longer be read: %s", refused)
         return ()

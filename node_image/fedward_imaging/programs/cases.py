@@ -66,20 +66,20 @@ def load_cases(job: Job) -> SiteCases:
         by_split[each.split].append(Case(each.case.name, each.patient, positions, partial(read, each)))
     skipped, set_aside = reported_counts(splits, job.min_cases)
     traits = traits_of(listed, plan.data)
-    if weighs_by_findings(plan) and have_no_findings(((each.folder, each.case) for each in listed), selection.data):
+    if weighs_by_findings(plan) and have_no_findings(((each.table, each.case) for each in listed), selection.data):
         traits += (Trait.NO_FINDINGS.value,)
     return SiteCases(by_split, skipped, set_aside, traits, partial(column_of_cases, listed, selection.data))
 
 
 def _split(root: Path, selection: Selection) -> JobCases[bool]:
     dataset = open_dataset(root, selection)
-    if dataset.folder.has_masks:
-        check_labels(dataset.folder, selection.data)
+    if dataset.table.has_masks:
+        check_labels(dataset.table, selection.data)
     return cases_of_job(dataset.check(scan_reader(dataset.channels, lambda _case, _scan: True)))
 
 
 def _read(selection: Selection, numbers: dict[str, int], listed: Listed[bool]) -> Scan:
-    folder = listed.folder
+    folder = listed.table
     scan = read_case(folder, listed.case, selection.channels or ())
     image = np.ascontiguousarray(scan.image)
     if not folder.has_masks:

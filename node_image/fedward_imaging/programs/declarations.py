@@ -63,7 +63,7 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
     dataset = open_if_known(root, data.with_known_format(), joins_near_copies=not is_private)
     if dataset is None:
         return Declarations(root)
-    for notice in dataset.folder.notices:
+    for notice in dataset.table.notices:
         if notice.code == Code.SPLIT_NOT_APPLIED:
             _log.warning("%s. %s", notice.message, notice.finding.remedy)
     # The program may follow a list of exclusions by itself, so it is stopped only if it lists an excluded case.
@@ -73,7 +73,7 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
         refusals |= dict.fromkeys(unread.cases, unread.error())
     for notice in notices_for_program(dataset):
         _log.warning("%s. %s", notice.message, notice.finding.remedy)
-    if draws_split and not dataset.folder.ignores_labels:  # otherwise a mask may count as a scan without a patient
+    if draws_split and not dataset.table.ignores_labels:  # otherwise a mask may count as a scan without a patient
         dataset.check_patients()
     checked = _checked(dataset) if draws_split and not is_private else None
     lots = _lots(checked) if checked else dataset.suspected_lots()

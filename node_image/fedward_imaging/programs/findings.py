@@ -30,15 +30,15 @@ def has_no_findings(root: Path, data: Data, min_cases: int) -> bool:
         return False  # only the program may know the layout
     if not usable or is_small_group(len({declared.patient for declared in usable}), min_cases):
         return False
-    return have_no_findings(((dataset.folder, declared) for declared in usable), data)
+    return have_no_findings(((dataset.table, declared) for declared in usable), data)
 
 
-def _may_have_finding(folder: CaseTable, case: Case, data: Data) -> bool:
-    if not folder.has_masks:
+def _may_have_finding(table: CaseTable, case: Case, data: Data) -> bool:
+    if not table.has_masks:
         return True
     if case.is_blank:
         return False
-    home = folder.home_of(case)
+    home = table.home_of(case)
     try:
         mask = read_label_map(case, home.labels, home.undrawn)
         names = used_labels(mask.legend, data) if data.regions else set(mask.legend)

@@ -24,5 +24,5 @@ def search_folder(root: Path, data: Data, threads: int) -> NearCopies:
             if declared == [each.patient for each in checked.cases]:
                 return checked.near_copies
             signatures = [each.checked.signature for each in checked.cases]
-            return NearCopies(dataset.folder.cases, signatures, search_once(root, signatures, declared), root)
+            return NearCopies(dataset.table.cases, signatures, search_once(root, signatures, declared), root)
     return NearCopies()

@@ -97,7 +97,7 @@ def load_cases(
     )
 
 
-def label_parts(scan: Scan, folder: CaseTable, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
+def label_parts(scan: Scan, table: CaseTable, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
     """Return a scan's labels as a compact map (X, Y, Z) of "parts", and the table (parts, regions) that decodes it.
 
     A part is a set of voxels that belong to the same regions. The table says whether a part is outside a region (0),
@@ -105,7 +105,7 @@ def label_parts(scan: Scan, folder: CaseTable, plan: Plan) -> tuple[NDArray[Any]
     """
     legend = without_contacts(scan, used_labels(scan.legend, plan.data)) if is_softmax(plan) else scan.legend
     codes, parts = region_codes(legend, plan.data)
-    parts = np.where(undrawn_regions(folder, plan.data), UNKNOWN, parts).astype(np.uint8)
+    parts = np.where(undrawn_regions(table, plan.data), UNKNOWN, parts).astype(np.uint8)
     codes = codes.astype(np.uint8 if len(parts) <= 256 else np.int32)
     truth = np.empty(scan.labels.shape, codes.dtype)
     for block in blocks_of(truth.shape):  # the order of the axes changes, which is slow for a whole scan at once
@@ -163,9 +163,9 @@ def traits_of_units(are_in_pixels: Iterable[bool], plan: Plan) -> tuple[str, ...
     return tuple(units) if len(units) == 1 else ()
 
 
-def has_dice_only(scan: Scan, folder: CaseTable) -> bool:
+def has_dice_only(scan: Scan, table: CaseTable) -> bool:
     """Return whether a case has no mask, in a dataset whose masks have undrawn slices and so give no distances."""
-    return folder.skips_slices and scan.slices is None and scan.labels.shape[2] > 1
+    return table.skips_slices and scan.slices is None and scan.labels.shape[2] > 1
 
 
 def loading_bytes(cases: Sequence[Item]) -> int:
@@ -238,8 +238,8 @@ def _by_patient(split: JobCases[_Case]) -> Sequence[Item]:
     return [_Patient(own) for own in items.values()]
 
 
-def _prepare(plan: Plan, folder: CaseTable, scan: Scan) -> Arrays:
-    truth, parts = label_parts(scan, folder, plan)
+def _prepare(plan: Plan, table: CaseTable, scan: Scan) -> Arrays:
+    truth, parts = label_parts(scan, table, plan)
     prepared = prepare(scan.image, scan.affine, plan, _for_resampling(truth, scan, plan))
     assert prepared.label is not None
     label = np.ascontiguousarray(prepared.label.numpy(), truth.dtype)
@@ -249,7 +249,7 @@ def _prepare(plan: Plan, folder: CaseTable, scan: Scan) -> Arrays:
         **_stored("image", prepared.image.numpy(), plan),
         "absent": np.array(prepared.absent, np.intp),
         # The drawn cases have no distances, so a mean would be that of the false findings in healthy scans alone.
-        "dice_only": np.array([has_dice_only(scan, folder)]),
+        "dice_only": np.array([has_dice_only(scan, table)]),
         **_stored("label", label, plan),
         "parts": parts,
         "centres": np.concatenate(centres),

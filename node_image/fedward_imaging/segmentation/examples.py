@@ -63,7 +63,7 @@ def write_examples(
     }
     for index, (rank, case) in enumerate(cases):
         arrays[f"rank_{index}"] = np.array(rank)
-        arrays |= {f"{name}_{index}": values for name, values in _example(network, dataset.folder, case, plan).items()}
+        arrays |= {f"{name}_{index}": values for name, values in _example(network, dataset.table, case, plan).items()}
     with replacing(out) as file:
         np.savez_compressed(file, **arrays)  # type: ignore[arg-type]
 
@@ -77,9 +77,9 @@ def _choose_cases(cases: Sequence[Case], count: int, scores: CaseScores | None) 
     return from_worst_to_best(sorted(scored, key=lambda case: dice[case.name]), count)
 
 
-def _example(network: torch.nn.Module, folder: CaseTable, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
-    scan = read_case(folder, case, wanted_channels(plan.data))
-    truth, parts = label_parts(scan, folder.home_of(case), plan)
+def _example(network: torch.nn.Module, table: CaseTable, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
+    scan = read_case(table, case, wanted_channels(plan.data))
+    truth, parts = label_parts(scan, table.home_of(case), plan)
     found = segment(network, scan.image, scan.affine, plan)
     spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
     depths = (parts == INSIDE).sum(axis=1, dtype=np.uint16)

@@ -24,22 +24,22 @@ Members = Sequence[tuple[Case, str]]
 """Cases with their patients."""
 
 
-def shareable_targets(folder: CaseTable) -> tuple[str, ...]:
+def shareable_targets(table: CaseTable) -> tuple[str, ...]:
     """Return the targets whose class names may be sent to the hub even before a job asks for them.
 
     These are the targets that dataset.json declares, or else those with a generic name such as "label" or "diagnosis".
     The values are not used to decide this, because identifiers can look like classes: a patient's name is repeated if
     the patient has many images, and a folder for each patient looks like one for each class.
     """
-    if folder.description.targets:
-        return folder.targets
+    if table.description.targets:
+        return table.targets
     # Nobody has chosen a table that was only found for its columns to be shared.
-    columns = {name: folder.findings.get(name, name) for name in folder.targets if folder.is_table_chosen}
+    columns = {name: table.findings.get(name, name) for name in table.targets if table.is_table_chosen}
     return tuple(name for name, column in columns.items() if _PLAIN_TARGETS.fullmatch(class_name(column)))
 
 
 def without_rare_findings(
-    folder: CaseTable, targets: Sequence[str], members: Members, min_cases: int
+    table: CaseTable, targets: Sequence[str], members: Members, min_cases: int
 ) -> tuple[str, ...]:
     """Return `targets` without the findings that too few patients have for their names to leave the site.
 
@@ -49,23 +49,23 @@ def without_rare_findings(
     def may_be_named(target: str) -> bool:
         return _may_be_named(_by_class(target, members).get(PRESENT, []), min_cases)
 
-    return tuple(target for target in targets if target not in folder.findings or may_be_named(target))
+    return tuple(target for target in targets if target not in table.findings or may_be_named(target))
 
 
-def classes_beside_masks(folder: CaseTable, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
+def classes_beside_masks(table: CaseTable, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
     """Return the targets to count for a dataset that has both masks and classes, and `members` with their classes.
 
-    `folder` is the dataset as read for classification, and `members` has its segmentation cases with their patients.
+    `table` is the dataset as read for classification, and `members` has its segmentation cases with their patients.
     """
     # The table may join cases that count as different patients for segmentation, and the reverse.
     joined = with_common_patients(
-        [replace(case, patient=case.patient or case.name) for case in folder.cases],
+        [replace(case, patient=case.patient or case.name) for case in table.cases],
         [replace(case, patient=patient) for case, patient in members],
     )
     by_name = {case.name: (case, case.patient or case.name) for case in joined}
     classified = [by_name.get(case.name, (case, patient)) for case, patient in members]
-    targets = shareable_targets(folder) if min_cases else folder.targets
-    return without_rare_findings(folder, targets, classified, min_cases), classified
+    targets = shareable_targets(table) if min_cases else table.targets
+    return without_rare_findings(table, targets, classified, min_cases), classified
 
 
 def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> tuple[TargetStatistics, ...]:

@@ -40,7 +40,7 @@ _Drawn = Sequence[tuple[MeasuredCase, Drawing]]
 
 
 def mask_faults(
-    folder: CaseTable, labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]
+    table: CaseTable, labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]
 ) -> Iterator[SiteFinding]:
     """Yield warnings about masks that look faulty, such as unfilled outlines or labels on blank parts of a scan.
 
@@ -60,12 +60,12 @@ def mask_faults(
         "over a tenth of a label lies in slices, rows or columns where the scan is blank",
         f"{_LOOK} The scan may be incomplete, or the mask shifted or flipped.",
     )
-    if not folder.description.has_complete_masks:
+    if not table.description.has_complete_masks:
         yield from _about(
             where(lambda drawing: drawing.skips_slices),
             Code.SLICES_SKIPPED,
             "a label has empty slices between annotated ones, which the model would learn as negatives",
-            _DRAW_ALL_LABELS if folder.skips_slices else _DECLARE_SKIPPED,
+            _DRAW_ALL_LABELS if table.skips_slices else _DECLARE_SKIPPED,
         )
     yield from _about(
         where(lambda drawing: drawing.is_outline),

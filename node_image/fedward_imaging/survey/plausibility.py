@@ -42,7 +42,7 @@ _Cases = Sequence[MeasuredCase]
 
 
 def implausible(
-    folder: CaseTable, channels: Sequence[str], targets: Sequence[str], cases: _Cases, min_cases: int
+    table: CaseTable, channels: Sequence[str], targets: Sequence[str], cases: _Cases, min_cases: int
 ) -> list[SiteFinding]:
     """Return warnings about implausible intensities, masks, spacings and sizes of a dataset's cases.
 
@@ -52,18 +52,18 @@ def implausible(
         return []
     notices: list[SiteFinding] = []
     for index, name in enumerate(channels):
-        notices += _intensities(folder, name, index, cases, min_cases)
+        notices += _intensities(table, name, index, cases, min_cases)
     notices += _damage(channels, cases)
     notices += _copied_channels(channels, cases)
-    if folder.has_masks:
-        notices += _labels(folder, targets, cases)
+    if table.has_masks:
+        notices += _labels(table, targets, cases)
         notices += _coverage(cases)
-        notices += _specks(list(folder.label_values), targets, cases)
-        notices += mask_faults(folder, targets, channels, cases)
+        notices += _specks(list(table.label_values), targets, cases)
+        notices += mask_faults(table, targets, channels, cases)
     notices += _masks_among_scans(cases)
     if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
         notices += _size(cases)
-        notices += _sides(list(folder.label_values), cases)
+        notices += _sides(list(table.label_values), cases)
     return notices
 
 
@@ -71,13 +71,13 @@ def _about(cases: _Cases, code: Code, message: str, remedy: str) -> tuple[SiteFi
     return finding_about([case.name for case in cases], code, message, remedy)
 
 
-def _intensities(folder: CaseTable, name: str, index: int, cases: _Cases, min_cases: int) -> Iterator[SiteFinding]:
+def _intensities(table: CaseTable, name: str, index: int, cases: _Cases, min_cases: int) -> Iterator[SiteFinding]:
     cases = [case for case in cases if name not in case.lacks]
     scales = {scale: [case for case in cases if case.measurement.channels[index].scale is scale] for scale in Scale}
     message = f"channel {name} has the same value in every voxel"
     remedy = "Export it again, or leave the channel out of data.modalities."
     yield from _about(scales[Scale.CONSTANT], Code.CHANNEL_CONSTANT, message, remedy)
-    if counts_as_ct(folder, name, index, cases, min_cases):
+    if counts_as_ct(table, name, index, cases, min_cases):
         remedy = (
             "If it is a CT, convert it again with RescaleSlope and RescaleIntercept and without a window; "
             "otherwise rename the channel, so that it is not clipped like one."
@@ -127,16 +127,16 @@ def _copied_channels(channels: Sequence[str], cases: _Cases) -> Iterator[SiteFin
         yield notice.changed(alternatives=pairs)
 
 
-def _labels(folder: CaseTable, targets: Sequence[str], cases: _Cases) -> Iterator[SiteFinding]:
-    expected = set(targets) - set(folder.undrawn)
+def _labels(table: CaseTable, targets: Sequence[str], cases: _Cases) -> Iterator[SiteFinding]:
+    expected = set(targets) - set(table.undrawn)
     absent = [
         name
-        for index, name in enumerate(folder.label_values)
+        for index, name in enumerate(table.label_values)
         if name in expected and not any(case.measurement.voxels[index] for case in cases)
     ]
     empty = [case for case in cases if not case.measurement.voxels.any()]
     # In a pool, each case follows the declarations of its own site.
-    may_be_healthy = {case.name for case in folder.cases if folder.home_of(case).description.missing_is_empty}
+    may_be_healthy = {case.name for case in table.cases if table.home_of(case).description.missing_is_empty}
     is_healthy_cohort = len(empty) == len(cases) and all(case.name in may_be_healthy for case in cases)
     if absent and not is_healthy_cohort:
         message = f"no case has these declared labels: {listed(absent)}"
@@ -146,12 +146,12 @@ def _labels(folder: CaseTable, targets: Sequence[str], cases: _Cases) -> Iterato
         )
         yield SiteFinding.of(Code.LABEL_NEVER_DRAWN, len(cases), message, remedy, ())
     is_volume = len(cases[0].measurement.spacing) == 3
-    skipping = {case.name for case in folder.cases if case.skips_slices and is_volume}
+    skipping = {case.name for case in table.cases if case.skips_slices and is_volume}
     empty = [case for case in empty if case.name in skipping or case.name not in may_be_healthy]
     remedy = "Keep the cases that have nothing to segment, and remove those that have not been annotated yet."
     if skipping:
         # A scan without a mask file is declared to show nothing, so all of its slices are learnt and scored.
-        blank = {case.name for case in folder.cases if case.is_blank}
+        blank = {case.name for case in table.cases if case.is_blank}
         healthy = [case for case in empty if case.name in blank]
         message = "scans without a mask are treated as all background in training and evaluation"
         yield from _about(healthy, Code.LABEL_MAP_EMPTY, message, remedy)
@@ -161,7 +161,7 @@ def _labels(folder: CaseTable, targets: Sequence[str], cases: _Cases) -> Iterato
             "or remove them."
         )
     yield from _about(empty, Code.LABEL_MAP_EMPTY, "the label map contains only background", remedy)
-    if folder.skips_slices and not any(case.measurement.has_gaps for case in cases):
+    if table.skips_slices and not any(case.measurement.has_gaps for case in cases):
         message = 'dataset.json has "emptySlices": "undrawn", but no mask has an empty slice between two annotated ones'
         remedy = "If the masks are complete, remove that line. If not, annotate several parallel slices of each scan."
         yield SiteFinding.of(Code.FIELDS_NOT_APPLIED, 1, message, remedy)

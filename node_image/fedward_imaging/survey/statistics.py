@@ -38,7 +38,7 @@ class MeasuredCase:
 
 
 def summarise(
-    folder: CaseTable,
+    table: CaseTable,
     channels: Sequence[str],
     cases: Sequence[MeasuredCase],
     min_cases: int = 0,
@@ -47,7 +47,7 @@ def summarise(
     """Return rounded aggregates, none of them over fewer than `min_cases` patients; None if there are fewer.
 
     Args:
-        folder: the dataset.
+        table: the dataset.
         channels: the names of the measured channels.
         cases: the measured cases, which are all 2D or all 3D.
         min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
@@ -67,9 +67,9 @@ def summarise(
         holders = [case for case in cases if name not in case.lacks]
         is_rare = _patients(holders) < min_cases
         if not is_rare:
-            channel, is_foreground = _channel(folder, name, index, holders, min_cases)
+            channel, is_foreground = _channel(table, name, index, holders, min_cases)
             measured.append(channel)
-            if folder.label_values and not is_foreground:
+            if table.label_values and not is_foreground:
                 of_whole_scans.append(name)
         if is_rare or _patients(case for case in cases if name in case.lacks) >= min_cases:
             incomplete.append(name)
@@ -79,20 +79,20 @@ def summarise(
     measurements = [case.measurement for case in cases]
     specks = find_specks(measurements)
     labels = []
-    for index, name in enumerate(folder.label_values):
-        labels.append(_label(folder, name, index, cases, min_cases, specks[:, index]))
-    declares_overlap = share_values(folder.labels)
+    for index, name in enumerate(table.label_values):
+        labels.append(_label(table, name, index, cases, min_cases, specks[:, index]))
+    declares_overlap = share_values(table.labels)
     # Separate masks could overlap, but often do not.
     masks_overlap = not declares_overlap and any(case.measurement.overlapping for case in cases)
-    named = [label for label in labels if _may_be_named(folder, label.name, cases, min_holders)]
+    named = [label for label in labels if _may_be_named(table, label.name, cases, min_holders)]
     names = {label.name for label in named}
-    could_overlap = len(labels) > 1 and not declares_overlap and (masks_overlap or _has_separate_masks(folder))
-    if masks_overlap and not folder.declares_order:
+    could_overlap = len(labels) > 1 and not declares_overlap and (masks_overlap or _has_separate_masks(table))
+    if masks_overlap and not table.declares_order:
         # The largest comes first, so that an organ does not cover its tumour.
         totals = np.sum([case.measurement.voxels for case in cases], axis=0)
         labels = [labels[index] for index in np.argsort(-totals, kind="stable")]
     return Statistics(
-        format=folder.format,
+        format=table.format,
         cases=len(cases),
         patients=_patients(cases),
         spacing=percentile(spacings, 50),
@@ -112,10 +112,10 @@ def summarise(
     )
 
 
-def _has_separate_masks(folder: CaseTable) -> bool:
+def _has_separate_masks(table: CaseTable) -> bool:
     """Return whether the kind of files lets labels overlap: a mask for each label, or 3D Slicer's segments."""
-    has_segments = any(path.name.lower().endswith(".seg.nrrd") for case in folder.cases for path in case.files)
-    return folder.overlapping or has_segments or any(case.masks for case in folder.cases)
+    has_segments = any(path.name.lower().endswith(".seg.nrrd") for case in table.cases for path in case.files)
+    return table.overlapping or has_segments or any(case.masks for case in table.cases)
 
 
 def percentile(rows: Sequence[Sequence[float]], percent: float) -> tuple[float, ...]:
@@ -134,14 +134,14 @@ def _patients(cases: Iterable[MeasuredCase]) -> int:
     return len({case.patient for case in cases})
 
 
-def counts_as_ct(folder: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
+def counts_as_ct(table: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
     """Return whether a channel is named as a CT, or has no name and is segmented in Hounsfield units.
 
     Fewer than `min_cases` patients with other scans do not change the result, because it leaves the site.
     """
     if is_ct(name):
         return True
-    if name != UNNAMED_CHANNEL or not folder.has_masks:
+    if name != UNNAMED_CHANNEL or not table.has_masks:
         return False
     evident = [case for case in cases if case.measurement.channels[index].scale is Scale.HOUNSFIELD]
     others = [case for case in cases if not case.measurement.channels[index].scale.fits_ct]
@@ -149,11 +149,11 @@ def counts_as_ct(folder: CaseTable, name: str, index: int, cases: Sequence[Measu
 
 
 def _channel(
-    folder: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int
+    table: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int
 ) -> tuple[ChannelStatistics, bool]:
     """Return a channel's intensities, and whether they are those within the labels instead of those of whole scans."""
     calibrated = [case for case in cases if case.measurement.channels[index].scale.fits_ct]
-    hounsfield = counts_as_ct(folder, name, index, cases, min_cases) and 2 * len(calibrated) > len(cases)
+    hounsfield = counts_as_ct(table, name, index, cases, min_cases) and 2 * len(calibrated) > len(cases)
     # One scan without its intercept would widen the window of all sites.
     usable = calibrated if hounsfield else cases
     labelled = [case for case in usable if case.measurement.channels[index].labelled]
@@ -185,7 +185,7 @@ def _channel(
 
 
 def _label(
-    folder: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int, specks: NDArray[np.bool_]
+    table: CaseTable, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int, specks: NDArray[np.bool_]
 ) -> LabelStatistics:
     containing = [case for case in cases if case.measurement.voxels[index]]
     lacking = [case for case in cases if not case.measurement.voxels[index]]
@@ -202,8 +202,8 @@ def _label(
     kept_dice = np.mean([shape.kept_dice for shape in shapes], axis=0).round(2).tolist() if is_described else None
     return LabelStatistics(
         name=name,
-        value=folder.label_values[name],
-        drawn=name not in folder.undrawn,
+        value=table.label_values[name],
+        drawn=name not in table.undrawn,
         cases=None if hides_count else len(containing),
         one_piece=not in_pieces if is_described and not hides_pieces else None,
         thickness=float(f"{thickness:.1g}") if thickness else None,
@@ -215,13 +215,13 @@ def _has_pieces(case: MeasuredCase, index: int) -> bool:
     return any(shape and not shape.is_one_piece for shape in case.measurement.shapes[index : index + 1])
 
 
-def _may_be_named(folder: CaseTable, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
+def _may_be_named(table: CaseTable, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
     """Return whether a label's name may leave the site.
 
     A name that was taken from the files of fewer than `min_cases` patients may not, because it could be a patient's
     name.
     """
-    holders = folder.named_by.get(name)
+    holders = table.named_by.get(name)
     return holders is None or _patients(case for case in cases if case.name in holders) >= min_cases
 
 

@@ -75,22 +75,22 @@ class _Entry(Generic[T]):
         return (*USED_SPLITS, Split.UNUSED).index(self.split)
 
 
-def preparing_bytes(folder: CaseTable, plan: Plan, footprint: Callable[[ScanSize, Plan], Footprint]) -> list[int]:
+def preparing_bytes(table: CaseTable, plan: Plan, footprint: Callable[[ScanSize, Plan], Footprint]) -> list[int]:
     """Return the memory that preprocessing each case takes, from the headers of its files.
 
     Raises:
         RefusedError: MEMORY_LIMIT_TOO_LOW if a usable case does not fit even alone.
     """
     channels = wanted_channels(plan.data)
-    footprints = [footprint(size_of(case, channels), plan) for case in folder.cases]
-    _check_memory(folder, channels, footprints)
+    footprints = [footprint(size_of(case, channels), plan) for case in table.cases]
+    _check_memory(table, channels, footprints)
     return [each.preparing for each in footprints]
 
 
-def _check_memory(folder: CaseTable, channels: Sequence[str], footprints: Sequence[Footprint]) -> None:
+def _check_memory(table: CaseTable, channels: Sequence[str], footprints: Sequence[Footprint]) -> None:
     room = memory_within_limit()
-    too_large = [(case, each.memory) for case, each in zip(folder.cases, footprints, strict=True) if each.memory > room]
-    if not all(_is_unusable(folder, case, channels, room) for case, _ in too_large):
+    too_large = [(case, each.memory) for case, each in zip(table.cases, footprints, strict=True) if each.memory > room]
+    if not all(_is_unusable(table, case, channels, room) for case, _ in too_large):
         for case, nbytes in too_large:
             _log.error("case %s needs about %.1f GiB of memory", case.name, nbytes / 2**30)
         limit = memory_limit()
@@ -103,15 +103,15 @@ def _check_memory(folder: CaseTable, channels: Sequence[str], footprints: Sequen
         raise RefusedError(Reason.MEMORY_LIMIT_TOO_LOW, detail)
 
 
-def _is_unusable(folder: CaseTable, case: Case, channels: Sequence[str], room: int) -> bool:
+def _is_unusable(table: CaseTable, case: Case, channels: Sequence[str], room: int) -> bool:
     """Return whether a case is unusable, for example unlabelled or unreadable, so that it will never be preprocessed.
 
     Its files are read to find out only if that takes at most `room` bytes of memory.
     """
-    if folder.has_masks and not case.is_labelled:
+    if table.has_masks and not case.is_labelled:
         return True
     fits = checking_bytes(size_of(case, channels), len(channels)) <= room
-    return fits and check_case(folder, case, channels, lambda _, __: None).problem is not None
+    return fits and check_case(table, case, channels, lambda _, __: None).problem is not None
 
 
 class PreparedCases(Generic[T]):
@@ -166,13 +166,13 @@ class PreparedCases(Generic[T]):
         """
         entries: list[_Entry[T]] = []
 
-        def read(folder: CaseTable) -> list[Checked[T]]:
+        def read(table: CaseTable) -> list[Checked[T]]:
             if check_folder:
-                check_folder(folder)
-            entries.extend(self._enter(folder, preview_splits(dataset.draw_unread())))
+                check_folder(table)
+            entries.extend(self._enter(table, preview_splits(dataset.draw_unread())))
             if self._plan.rounds.count:
                 self._warn_of_shortage(entries)
-            return self._check_all(folder, entries, threads)
+            return self._check_all(table, entries, threads)
 
         with one_torch_thread():
             checked = dataset.check(read)
@@ -180,30 +180,30 @@ class PreparedCases(Generic[T]):
             self._cache_moved(entries, checked)
         return checked
 
-    def check(self, folder: CaseTable, threads: int) -> list[Checked[T]]:
+    def check(self, table: CaseTable, threads: int) -> list[Checked[T]]:
         """Check and preprocess the cases of a folder without regard to their split, and return the result for each.
 
         Raises:
             RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is preprocessed.
         """
-        entries = self._enter(folder, {case.name: Split.TRAINING for case in folder.cases})
+        entries = self._enter(table, {case.name: Split.TRAINING for case in table.cases})
         with one_torch_thread():
-            return self._check_all(folder, entries, threads)
+            return self._check_all(table, entries, threads)
 
     @property
     def _keeps_files(self) -> bool:
         # A researcher's own code may load several times or in several processes, which would delete each other's files.
         return self._cache.is_lasting and self._plan.model.is_built_in
 
-    def _enter(self, folder: CaseTable, splits: Mapping[str, Split]) -> list[_Entry[T]]:
+    def _enter(self, table: CaseTable, splits: Mapping[str, Split]) -> list[_Entry[T]]:
         """Choose the cases to cache from their headers and expected splits, and delete all other cached cases."""
         entries: list[_Entry[T]] = []
-        for case in folder.cases:
+        for case in table.cases:
             footprint = self._footprint(size_of(case, self._channels), self._plan)
-            entries.append(_Entry(folder, case, splits.get(case.name, Split.UNUSED), footprint))
+            entries.append(_Entry(table, case, splits.get(case.name, Split.UNUSED), footprint))
         count = int(self._plan.training.cache_rate * len(entries))
         chosen = sorted(entries, key=lambda each: each.priority)[:count]
-        for entry, key in zip(chosen, self._keys_of(folder, [each.case for each in chosen]), strict=True):
+        for entry, key in zip(chosen, self._keys_of(table, [each.case for each in chosen]), strict=True):
             entry.key = key
         held_out = [each for each in chosen if each.split != Split.TRAINING]
         for entry in held_out:
@@ -211,7 +211,7 @@ class PreparedCases(Generic[T]):
         self._entries += entries
         self._folders_left -= 1
         self._delete_unused()
-        _check_memory(folder, self._channels, [each.footprint for each in entries])
+        _check_memory(table, self._channels, [each.footprint for each in entries])
         return entries
 
     def _delete_unused(self) -> None:
@@ -229,12 +229,12 @@ class PreparedCases(Generic[T]):
             remedy = self._cache.remedy(sum(each.footprint.disk for each in chosen))
             _log.warning(text, Reason.CACHE_TOO_SMALL.value, need / 2**30, room / 2**30, remedy)
 
-    def _check_all(self, folder: CaseTable, entries: Sequence[_Entry[T]], threads: int) -> list[Checked[T]]:
+    def _check_all(self, table: CaseTable, entries: Sequence[_Entry[T]], threads: int) -> list[Checked[T]]:
         needs = [each.footprint.preparing for each in entries]
         order = sorted(range(len(entries)), key=lambda position: entries[position].priority)
         # A researcher's own code may run in several processes, which share the pod's memory.
         memory = self._cache.preparation_budget() if self._plan.model.is_built_in else None
-        return check_each(folder, lambda position: self._check_case(entries[position]), needs, threads, order, memory)
+        return check_each(table, lambda position: self._check_case(entries[position]), needs, threads, order, memory)
 
     def _check_case(self, entry: _Entry[T]) -> Checked[T]:
         """Check and preprocess a case, or take it from the cache."""
@@ -296,7 +296,7 @@ class PreparedCases(Generic[T]):
                 raise RuntimeError("a held-out case has changed, so the data must be read again")
             return self._prepare(folder.home_of(case), scan)
 
-    def _keys_of(self, folder: CaseTable, cases: Sequence[Case]) -> list[str]:
+    def _keys_of(self, table: CaseTable, cases: Sequence[Case]) -> list[str]:
         """Return each case's cache key, which is a digest of everything that the preprocessed case depends on.
 
         The keys are empty if the cache does not survive a restart, or if the job runs the researcher's own code.
@@ -304,5 +304,5 @@ class PreparedCases(Generic[T]):
         if not self._keeps_files:
             return [""] * len(cases)
         job = self._plan.digest()
-        keys = ((case.name, key_of_case(folder, case, self._channels)) for case in cases)
+        keys = ((case.name, key_of_case(table, case, self._channels)) for case in cases)
         return [digest_of(job, name, key).hex() if key else "" for name, key in keys]

@@ -33,20 +33,18 @@ _NAME_VALUES = (
 
 
 def check(
-    folder: CaseTable, channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1
+    table: CaseTable, channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1
 ) -> list[Checked[T]]:
     """Read every case in full, so that a damaged file shows now and not in round 30.
 
     Args:
-        folder: the cases.
+        table: the cases.
         channels: the channels that each case must have.
         keep: a function that is called with each case that passes its own checks. Its result is kept.
         threads: most cases read at a time, as far as the memory budget allows.
     """
-    needs = [bytes_to_check(case, channels, threads) for case in folder.cases]
-    return check_each(
-        folder, lambda position: check_case(folder, folder.cases[position], channels, keep), needs, threads
-    )
+    needs = [bytes_to_check(case, channels, threads) for case in table.cases]
+    return check_each(table, lambda position: check_case(table, table.cases[position], channels, keep), needs, threads)
 
 
 def bytes_to_check(case: Case, channels: Sequence[str], threads: int) -> int:
@@ -55,7 +53,7 @@ def bytes_to_check(case: Case, channels: Sequence[str], threads: int) -> int:
 
 
 def check_each(
-    folder: CaseTable,
+    table: CaseTable,
     check_one: Callable[[int], Checked[T]],
     needs: Sequence[int],
     threads: int,
@@ -65,16 +63,16 @@ def check_each(
     """Check each case by itself, and then all together.
 
     Args:
-        folder: the cases.
+        table: the cases.
         check_one: checks the case at a position, as `check_case` does.
         needs: the bytes of memory that checking each case takes.
         threads: most cases at a time, as far as the memory budget allows.
         order: all positions, in the order in which to begin them. The result keeps the folder's order.
         memory: the bytes that replace the usual memory budget.
     """
-    preparation = Preparation(len(folder.cases))
+    preparation = Preparation(len(table.cases))
     budget = Budget(memory_budget() if memory is None else memory)
-    order = order or range(len(folder.cases))
+    order = order or range(len(table.cases))
 
     def check_within_budget(position: int) -> Checked[T]:
         with budget.taking(needs[position]):
@@ -83,21 +81,21 @@ def check_each(
         advance()
         return checked
 
-    with phase("reading the cases", len(folder.cases)) as advance, ThreadPoolExecutor(threads) as readers:
+    with phase("reading the cases", len(table.cases)) as advance, ThreadPoolExecutor(threads) as readers:
         by_position = dict(zip(order, readers.map(check_within_budget, order), strict=True))
-    found = [by_position[position] for position in range(len(folder.cases))]
-    if folder.origins:
+    found = [by_position[position] for position in range(len(table.cases))]
+    if table.origins:
         # A pool has some of a site's cases, which were compared with all the others when it was written.
-        return [_with_known_values(each, _known_values(folder.home_of(each.case))) for each in found]
-    if not folder.has_masks:
+        return [_with_known_values(each, _known_values(table.home_of(each.case))) for each in found]
+    if not table.has_masks:
         return _mark_copies(found)
-    known = _known_values(folder)
-    doubt = _doubt(folder, known, _meant_values(found))
+    known = _known_values(table)
+    doubt = _doubt(table, known, _meant_values(found))
     return _mark_copies([_with_known_values(each, known, doubt) for each in found])
 
 
-def _known_values(folder: CaseTable) -> frozenset[int]:
-    return frozenset({0}).union(*folder.labels.values())
+def _known_values(table: CaseTable) -> frozenset[int]:
+    return frozenset({0}).union(*table.labels.values())
 
 
 def _with_known_values(checked: Checked[T], known: frozenset[int], doubt: RefusedError | None = None) -> Checked[T]:
@@ -120,17 +118,17 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
     ]
 
 
-def check_case(folder: CaseTable, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
+def check_case(table: CaseTable, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
     """Read and check one case. The result has the value of `keep(case, scan)`, or the error that makes it unusable."""
     values = None
     strays = Strays()
     try:
-        if not folder.has_masks:
+        if not table.has_masks:
             values = frozenset[int]()
-            scan = read_case(folder, case, channels)
+            scan = read_case(table, case, channels)
             label_digest = digest_of_classes(case)
         else:
-            home = folder.home_of(case)
+            home = table.home_of(case)
             label_map = read_label_map(case, home.labels, home.undrawn)
             values = label_map.present
             strays = label_map.strays
@@ -153,7 +151,7 @@ def check_case(folder: CaseTable, case: Case, channels: Sequence[str], keep: Cal
             signature=signature,
             mask_digest=_digest([scan.labels]) if case.lesion else "",
             lesion_box=tuple((span.start, span.stop) for span in scan.lesion.box) if scan.lesion else (),
-            meaning_digest=digest_of_meaning(scan, channels, folder.home_of(case).undrawn if folder.has_masks else ()),
+            meaning_digest=digest_of_meaning(scan, channels, table.home_of(case).undrawn if table.has_masks else ()),
             spacing=spacing_of(scan),
             signs=find_signs(case, scan, channels),
         )
@@ -164,11 +162,11 @@ def check_case(folder: CaseTable, case: Case, channels: Sequence[str], keep: Cal
         return Checked(case, values, copied, unnamed=unnamed)
 
 
-def has_same_voxels(folder: CaseTable, scan: Scan, checked: Checked[Any]) -> bool:
+def has_same_voxels(table: CaseTable, scan: Scan, checked: Checked[Any]) -> bool:
     """Return whether a case that was read again has the images and the mask with which it was checked."""
     if _digest(scan.image) != checked.image_digest:
         return False
-    mask_digest = checked.label_digest if folder.has_masks else checked.mask_digest
+    mask_digest = checked.label_digest if table.has_masks else checked.mask_digest
     return not mask_digest or _digest([scan.labels]) == mask_digest
 
 
@@ -218,7 +216,7 @@ def _meant_values(found: Sequence[Checked[T]]) -> list[frozenset[int]]:
     return [values | recurring.intersection(numbers) for values, numbers in read]
 
 
-def _doubt(folder: CaseTable, known: frozenset[int], found: Sequence[frozenset[int]]) -> RefusedError | None:
+def _doubt(table: CaseTable, known: frozenset[int], found: Sequence[frozenset[int]]) -> RefusedError | None:
     """Return the error if the label maps as a whole contradict the dataset's `known` label values; otherwise None.
 
     `found` has the values of each map. An unknown value in a few maps is left to `misreadings`. A wrong
@@ -227,16 +225,16 @@ def _doubt(folder: CaseTable, known: frozenset[int], found: Sequence[frozenset[i
     strange = [values - known for values in found if values - known]
     present = frozenset().union(*found)
     detail, advice = "", _NAME_VALUES
-    if folder.labels == RELEASES.get(folder.format):
+    if table.labels == RELEASES.get(table.format):
         advice += ". If they are of another BraTS release, correct data.format"
-        enhancing, rival, other = (3, 4, "brats2021") if folder.format == "brats2023" else (4, 3, "brats2023")
+        enhancing, rival, other = (3, 4, "brats2021") if table.format == "brats2023" else (4, 3, "brats2023")
         if rival in present and enhancing not in present:
             detail = f"there is label {rival} and no label {enhancing}"
             advice = f"if {rival} is the enhancing tumour, set data.format to {other}; else give labels in dataset.json"
     if not detail and 2 * len(strange) > len(found):
         detail = f"{len(strange)} of {len(found)} masks contain {_listed(frozenset().union(*strange))}"
         detail += ", for which the dataset has no name"
-    if not detail and found and present <= {0} and not folder.description.missing_is_empty:
+    if not detail and found and present <= {0} and not table.description.missing_is_empty:
         detail = f"all {len(found)} label maps are empty"
         advice = (
             'check that they are the right files. If nobody has a finding, set "missingMasks": "empty" in dataset.json'

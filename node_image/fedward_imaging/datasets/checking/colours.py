@@ -22,22 +22,22 @@ def colour_index(channel: str) -> int | None:
     return next((index for index, name in enumerate(COLOURS) if channel in (name, name[0])), None)
 
 
-def with_colours(folder: CaseTable) -> CaseTable:
+def with_colours(table: CaseTable) -> CaseTable:
     """Add red, green and blue channels to each case, if the dataset has one channel of 2D image files such as PNG.
 
     If most images are in colour, these three become the dataset's channels.
     """
-    paths = [volume.path for case in folder.cases for volume in case.images.values()]
-    if len(folder.channels) != 1 or not paths or any(ending_of(path.name) not in PICTURES for path in paths):
-        return folder
+    paths = [volume.path for case in table.cases for volume in case.images.values()]
+    if len(table.channels) != 1 or not paths or any(ending_of(path.name) not in PICTURES for path in paths):
+        return table
     cases = []
-    for case in folder.cases:
+    for case in table.cases:
         images = dict(case.images)
         for volume in case.images.values():
             images |= {colour: Volume(volume.path, index, 3) for index, colour in enumerate(COLOURS)}
         cases.append(replace(case, images=images))
-    is_colour = folder.channels == ("rgb",) or _are_mostly_in_colour(paths)
-    return replace(folder, cases=tuple(cases), channels=COLOURS if is_colour else folder.channels)
+    is_colour = table.channels == ("rgb",) or _are_mostly_in_colour(paths)
+    return replace(table, cases=tuple(cases), channels=COLOURS if is_colour else table.channels)
 
 
 def _are_mostly_in_colour(paths: list[Path]) -> bool:

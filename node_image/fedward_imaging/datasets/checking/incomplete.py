@@ -26,7 +26,7 @@ def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
     return tuple(name for name in channels if name not in case.images and plain_channel(name) not in case.images)
 
 
-def check_offered(folder: CaseTable, channels: Sequence[str]) -> None:
+def check_offered(table: CaseTable, channels: Sequence[str]) -> None:
     """Raise an error if the job needs `channels` that no case of the dataset has.
 
     There is no error if the job accepts missing channels and the dataset simply has fewer, rather than channels of
@@ -35,29 +35,29 @@ def check_offered(folder: CaseTable, channels: Sequence[str]) -> None:
     Raises:
         RefusedError: MODALITY_MISSING, with the channels that were found.
     """
-    offered = dict.fromkeys([*folder.channels, *(name for case in folder.cases for name in case.images)])
+    offered = dict.fromkeys([*table.channels, *(name for case in table.cases for name in case.images)])
     absent = [name for name in channels if name not in offered and plain_channel(name) not in offered]
-    if absent and not (folder.may_lack_channels and may_be_missing(absent, folder.channels, channels)):
-        raise missing_channels(absent, folder.channels, offered)
+    if absent and not (table.may_lack_channels and may_be_missing(absent, table.channels, channels)):
+        raise missing_channels(absent, table.channels, offered)
 
 
-def with_incomplete_cases(folder: CaseTable, channels: Sequence[str]) -> CaseTable:
+def with_incomplete_cases(table: CaseTable, channels: Sequence[str]) -> CaseTable:
     """Return a copy of a segmentation dataset in which labelled cases are allowed to lack some of `channels`.
 
     A case is not allowed to if an unused image in the folder could be its missing channel under a wrong name. A
     dataset without masks is returned unchanged, because a classifier needs every channel.
     """
-    if not folder.has_masks:  # a classifier needs every channel
-        return folder
-    folder = replace(folder, may_lack_channels=True)
-    if not any(lacking_channels(case, channels) for case in folder.cases):
-        return folder
+    if not table.has_masks:  # a classifier needs every channel
+        return table
+    table = replace(table, may_lack_channels=True)
+    if not any(lacking_channels(case, channels) for case in table.cases):
+        return table
     # A misnamed file can have become a case of its own, which then has no labels.
-    labelled = [case for case in folder.cases if case.is_labelled]
-    used = {path for case in (*labelled, *folder.test_cases) for path in case.files}
-    unread = [path for path in images_among(folder.snapshot.files) if path not in used]
+    labelled = [case for case in table.cases if case.is_labelled]
+    used = {path for case in (*labelled, *table.test_cases) for path in case.files}
+    unread = [path for path in images_among(table.snapshot.files) if path not in used]
     allowed = iter(allow_missing(labelled, channels, unread))
-    return replace(folder, cases=tuple(next(allowed) if case.is_labelled else case for case in folder.cases))
+    return replace(table, cases=tuple(next(allowed) if case.is_labelled else case for case in table.cases))
 
 
 def images_among(files: Sequence[Path]) -> list[Path]:

@@ -43,10 +43,10 @@ class Facts:
     signs: Signs = field(default_factory=Signs)
 
     @classmethod
-    def of(cls, folder: CaseTable, checked: Checked[Any]) -> Facts:
+    def of(cls, table: CaseTable, checked: Checked[Any]) -> Facts:
         """Return the facts of a case, without the digest of its classes, which come from a table."""
         facts = cls(**{each.name: getattr(checked, each.name) for each in fields(cls)})
-        return facts if folder.has_masks else replace(facts, label_digest=None)
+        return facts if table.has_masks else replace(facts, label_digest=None)
 
     def as_checked(self, case: Case, kept: T | None) -> Checked[T]:
         """Return what checking the case again would give."""
@@ -70,9 +70,9 @@ class Measure(Generic[T]):
     reduce: Callable[[T], T] = lambda value: value
 
 
-def key_of_case(folder: CaseTable, case: Case, channels: Sequence[str]) -> Key | None:
+def key_of_case(table: CaseTable, case: Case, channels: Sequence[str]) -> Key | None:
     """Return a key that changes with everything that decides how a case is read; None if there can be none."""
-    home = folder.home_of(case)
+    home = table.home_of(case)
     files = case.files
     numbered = {path: Path(str(number), path.name) for number, path in enumerate(files)}
 
@@ -93,7 +93,7 @@ def key_of_case(folder: CaseTable, case: Case, channels: Sequence[str]) -> Key |
         may_lack_channels=case.may_lack_channels and bool(lacking_channels(case, channels)),
     )
     labels = [(name, sorted(values)) for name, values in home.labels.items()]
-    return key_of_files(home.root, files, (as_read, tuple(channels), folder.has_masks, labels, sorted(home.undrawn)))
+    return key_of_files(home.root, files, (as_read, tuple(channels), table.has_masks, labels, sorted(home.undrawn)))
 
 
 class RecordedCase(Generic[T]):
@@ -104,14 +104,14 @@ class RecordedCase(Generic[T]):
     """
 
     def __init__(
-        self, record: Record, folder: CaseTable, case: Case, channels: Sequence[str], measure: Measure[T] | None = None
+        self, record: Record, table: CaseTable, case: Case, channels: Sequence[str], measure: Measure[T] | None = None
     ) -> None:
         self._record = record
-        self._folder = folder
+        self._folder = table
         self._channels = channels
         self._measure = measure
         self.case = case
-        self.key = key_of_case(folder, case, channels)
+        self.key = key_of_case(table, case, channels)
         self.recalled = self._recall()
 
     def check(self) -> Checked[T]:
@@ -144,7 +144,7 @@ class RecordedCase(Generic[T]):
 
 
 def check_changed(
-    folder: CaseTable,
+    table: CaseTable,
     channels: Sequence[str],
     threads: int,
     measure: Measure[T] | None,
@@ -164,12 +164,12 @@ def check_changed(
         return checked
 
     with ExitStack() as opened:
-        roots = {folder.home_of(case).root for case in folder.cases}
+        roots = {table.home_of(case).root for case in table.cases}
         records = {root: opened.enter_context(open_record(root)) for root in roots}
-        with phase("looking for changed cases", len(folder.cases)) as advance:
-            for case in folder.cases:
-                found = RecordedCase(records[folder.home_of(case).root], folder, case, channels, measure)
+        with phase("looking for changed cases", len(table.cases)) as advance:
+            for case in table.cases:
+                found = RecordedCase(records[table.home_of(case).root], table, case, channels, measure)
                 cases.append(found)
                 needs.append(0 if found.recalled else bytes_to_check(case, channels, threads))
                 advance()
-        return check_each(folder, check_one, needs, threads)
+        return check_each(table, check_one, needs, threads)

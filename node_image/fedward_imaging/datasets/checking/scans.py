@@ -92,15 +92,15 @@ class Images:
         return self.grid.has_position
 
 
-def read_case(folder: CaseTable, case: Case, channels: Sequence[str]) -> Scan:
+def read_case(table: CaseTable, case: Case, channels: Sequence[str]) -> Scan:
     """Read a case's images and labels. For a classifier of whole scans, the label map is empty.
 
     Raises:
         RefusedError: LABEL_MISSING, LABEL_CONVENTION, MODALITY_MISSING, CASE_UNREADABLE, AFFINE_MISMATCH.
     """
-    if not folder.has_masks:
+    if not table.has_masks:
         return read_lesion(case, channels) if case.lesion else _without_labels(read_images(case, channels))
-    home = folder.home_of(case)
+    home = table.home_of(case)
     return with_images(read_label_map(case, home.labels, home.undrawn), case, channels)
 
 

@@ -88,21 +88,21 @@ class DeclaredFiles:
     has_exclusions: bool = False
     has_unread_patients: bool = False
 
-    def record_in(self, folder: CaseTable) -> CaseTable:
+    def record_in(self, table: CaseTable) -> CaseTable:
         """Return the dataset with the fault of its split, and with a warning about the files that cannot be opened."""
-        root = folder.root
-        folder = replace(folder, split_fault=folder.split_fault or self.split_fault)
-        if folder.format in (PAIRS_FORMAT, UNLABELLED):
+        root = table.root
+        table = replace(table, split_fault=table.split_fault or self.split_fault)
+        if table.format in (PAIRS_FORMAT, UNLABELLED):
             # In these layouts, any table can give the patients.
-            folder = replace(folder, patients_fault=folder.patients_fault or self.table_fault)
+            table = replace(table, patients_fault=table.patients_fault or self.table_fault)
         if not self.unopened:
-            return folder
+            return table
         message = "tables or lists cannot be opened, so any patients, classes or splits in them are not used"
         names = listed(f"{relative_path(root, path)} {cause}" for path, cause in self.unopened)
         remedy = "Restore them, or move them out of the dataset:"
         count = len(self.unopened)
         notice = SiteFinding.of(Code.FILES_UNUSED, count, message, remedy, hint=names, is_about_unread_file=True)
-        return replace(folder, notices=(*folder.notices, notice))
+        return replace(table, notices=(*table.notices, notice))
 
 
 def read_declared_files(snapshot: Snapshot) -> DeclaredFiles:

@@ -20,7 +20,7 @@ from fedward_protocol.text import listed
 
 
 def nested_description_notices(
-    root: Path, folder: CaseTable, files: Sequence[Path], followed: Description
+    root: Path, table: CaseTable, files: Sequence[Path], followed: Description
 ) -> tuple[SiteFinding, ...]:
     """Return a warning if a dataset.json that is nearer to a case than the `followed` one contradicts its reading."""
     nested: dict[Path, Description] = {}
@@ -32,7 +32,7 @@ def nested_description_notices(
         return ()
 
     cases_by_path = defaultdict(list)
-    for case in folder.cases:
+    for case in table.cases:
         if contradicting := _contradicting(case, nested, followed):
             cases_by_path[relative_path(root, contradicting.folder / DESCRIPTION)].append(case.name)
     return finding_about(

@@ -62,19 +62,19 @@ class Unread:
         )
 
 
-def find_unread(folder: CaseTable, cases: Sequence[Case], excluded: Collection[str]) -> Iterator[Unread]:
+def find_unread(table: CaseTable, cases: Sequence[Case], excluded: Collection[str]) -> Iterator[Unread]:
     """Yield the files, at any depth, that are not read although they may exclude a used case.
 
     Args:
-        folder: The dataset's table.
+        table: The dataset's table.
         cases: The cases with their final patients.
         excluded: The names of the cases that no job reads.
     """
-    root = folder.root
-    files = folder.snapshot.files
+    root = table.root
+    files = table.snapshot.files
     finder = CaseFinder(root, cases, files)
     for suspect in _suspects(root, files):
-        if suspect.path == folder.description.path:
+        if suspect.path == table.description.path:
             continue
         try:
             names = _excluded_names(suspect)

@@ -40,14 +40,14 @@ def find_any(snapshot: Snapshot) -> CaseTable:
         RefusedError: no cases are found. If there is a table of classes, the error says what is wrong with it.
     """
     try:
-        folder = find_cases(snapshot)
+        table = find_cases(snapshot)
     except RefusedError as refused:
         if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (classified := _unasked(snapshot, refused)):
             return replace(classified, notices=classified.notices + _unread_mask_notices(classified, refused))
         raise
-    if any(case.label or case.masks for case in folder.cases) and not _serves_declared_targets(folder):
-        return folder
-    return _unasked(snapshot) or folder
+    if any(case.label or case.masks for case in table.cases) and not _serves_declared_targets(table):
+        return table
+    return _unasked(snapshot) or table
 
 
 def find_segmented(snapshot: Snapshot) -> CaseTable:
@@ -88,7 +88,7 @@ def _unasked(snapshot: Snapshot, refusal: RefusedError | None = None) -> CaseTab
     is_meant = has_table(snapshot.files) or description.lists_cases
     has_masks = refusal.has_masks if isinstance(refusal, UndescribedError) else isinstance(refusal, ExplainedError)
     try:
-        folder = find_classified(snapshot)
+        table = find_classified(snapshot)
     except RefusedError as refused:
         if not has_masks and (is_meant or (refusal and isinstance(refused, ExplainedError))):
             raise
@@ -96,12 +96,12 @@ def _unasked(snapshot: Snapshot, refusal: RefusedError | None = None) -> CaseTab
             raise
         return None
     if is_meant:
-        return folder
-    if folder.table:
-        return None if has_masks and not folder.is_table_chosen else folder
-    if folder.description.targets:
-        return folder
-    return folder if _are_folders_classes(folder, refusal, has_masks=has_masks) else None
+        return table
+    if table.table:
+        return None if has_masks and not table.is_table_chosen else table
+    if table.description.targets:
+        return table
+    return table if _are_folders_classes(table, refusal, has_masks=has_masks) else None
 
 
 def _is_about_declaration(refused: RefusedError) -> bool:
@@ -109,14 +109,14 @@ def _is_about_declaration(refused: RefusedError) -> bool:
     return isinstance(refused, DescriptionError) or refused.reason is Reason.MALFORMED
 
 
-def _has_class_of_masks(folder: CaseTable, refusal: RefusedError | None) -> bool:
+def _has_class_of_masks(table: CaseTable, refusal: RefusedError | None) -> bool:
     """Return whether a folder that was taken for a class really holds the masks of the scans in another folder.
 
     `refusal` is the error from reading the dataset for segmentation. The result is True only if that error suggests a
     way to pair scans with masks.
     """
-    cases = [case for case in folder.cases if case.is_labelled]
-    masks = {path for kind in mask_kinds(folder.root, [case.files[0] for case in cases]) for path in kind}
+    cases = [case for case in table.cases if case.is_labelled]
+    masks = {path for kind in mask_kinds(table.root, [case.files[0] for case in cases]) for path in kind}
     classes = {name for case in cases for name in case.classes.values()}
     of_scans = {name for case in cases if case.files[0] not in masks for name in case.classes.values()}
     is_suspect = bool(of_scans) and of_scans != classes
@@ -135,13 +135,13 @@ def _unread_mask_notices(classified: CaseTable, refusal: RefusedError) -> tuple[
     return (SiteFinding.of(Code.FILES_UNUSED, 1, message, remedy, hint=descriptions_for(refusal)),)
 
 
-def _are_folders_classes(folder: CaseTable, refusal: RefusedError | None, *, has_masks: bool) -> bool:
+def _are_folders_classes(table: CaseTable, refusal: RefusedError | None, *, has_masks: bool) -> bool:
     """Return whether the folders are evidently classes. If they only may be, `refusal` offers that reading too."""
-    classes = {name for case in folder.cases for name in case.classes.values()}
-    if not 1 < len(classes) <= len(folder.cases) / _MIN_IN_UNASKED_FOLDER:
+    classes = {name for case in table.cases for name in case.classes.values()}
+    if not 1 < len(classes) <= len(table.cases) / _MIN_IN_UNASKED_FOLDER:
         return False
     if not has_masks:
-        return not _has_class_of_masks(folder, refusal)
+        return not _has_class_of_masks(table, refusal)
     # Beside masks, folders may as well hold patients, modalities, or versions of the same scans.
     if isinstance(refusal, UndescribedError):
         as_classes = OfferedDescription("no masks, if the folders are classes", {"targets": [FOLDER_TARGET]})
@@ -149,18 +149,18 @@ def _are_folders_classes(folder: CaseTable, refusal: RefusedError | None, *, has
     return False
 
 
-def _serves_declared_targets(folder: CaseTable) -> bool:
+def _serves_declared_targets(table: CaseTable) -> bool:
     """Return whether dataset.json names targets and no labels, while most scans lack a mask or no mask fits."""
-    if folder.format != PAIRS_FORMAT:
+    if table.format != PAIRS_FORMAT:
         return False
-    description = folder.description
+    description = table.description
     if not description.targets or description.labels or description.mask_names:
         return False
-    return 2 * sum(case.is_labelled for case in folder.cases) < len(folder.cases) or not _have_sizes_of_scans(folder)
+    return 2 * sum(case.is_labelled for case in table.cases) < len(table.cases) or not _have_sizes_of_scans(table)
 
 
-def _have_sizes_of_scans(folder: CaseTable) -> bool:
+def _have_sizes_of_scans(table: CaseTable) -> bool:
     """Return whether, in a small sample of cases, any mask has the size of its scan, in any order of the axes."""
-    drawn = [(case.files[0], case.label.path) for case in folder.cases if case.label]
+    drawn = [(case.files[0], case.label.path) for case in table.cases if case.label]
     contents = [(content_of(scan), content_of(mask)) for scan, mask in evenly(drawn, _FEW_PAIRS)]
     return any(scan and mask and sorted(scan.shape) == sorted(mask.shape) for scan, mask in contents)

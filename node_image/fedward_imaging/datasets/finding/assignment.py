@@ -94,39 +94,39 @@ def assign(folder: CaseTable, read_rows: RowReader, *, is_standard: bool = False
     return assigned, rows
 
 
-def assign_beside_masks(folder: CaseTable) -> CaseTable:
+def assign_beside_masks(table: CaseTable) -> CaseTable:
     """Give the cases of a segmentation dataset their patients and splits."""
-    if folder.format != PAIRS_FORMAT:
-        return assign(folder, lambda cases, _: _rows_of_standard_layout(folder, cases), is_standard=True)[0]
+    if table.format != PAIRS_FORMAT:
+        return assign(table, lambda cases, _: _rows_of_standard_layout(table, cases), is_standard=True)[0]
 
     def read_rows(cases: Sequence[Case], _: Sequence[Case]) -> Rows:
-        rows = read_beside_masks(folder.snapshot, cases, folder.case_tables)
-        if not (folder.case_tables and any(case.patient for case in cases)):
-            check_patient_column(rows, folder.description)
-        return replace(rows, patient_folders=grouping_folders(folder.root, cases))
+        rows = read_beside_masks(table.snapshot, cases, table.case_tables)
+        if not (table.case_tables and any(case.patient for case in cases)):
+            check_patient_column(rows, table.description)
+        return replace(rows, patient_folders=grouping_folders(table.root, cases))
 
-    return assign(folder, read_rows)[0]
+    return assign(table, read_rows)[0]
 
 
-def assign_without_labels(folder: CaseTable) -> CaseTable:
+def assign_without_labels(table: CaseTable) -> CaseTable:
     """Give the scans of an unlabelled dataset their patients and splits."""
 
     def read_rows(cases: Sequence[Case], _: Sequence[Case]) -> Rows:
-        rows = read_without_labels(folder.snapshot, cases)
-        check_patient_column(rows, folder.description)
-        return replace(rows, patient_folders=grouping_folders(folder.root, cases))
+        rows = read_without_labels(table.snapshot, cases)
+        check_patient_column(rows, table.description)
+        return replace(rows, patient_folders=grouping_folders(table.root, cases))
 
-    return assign(folder, read_rows)[0]
+    return assign(table, read_rows)[0]
 
 
-def _rows_of_standard_layout(folder: CaseTable, cases: Sequence[Case]) -> Rows:
+def _rows_of_standard_layout(table: CaseTable, cases: Sequence[Case]) -> Rows:
     """Return the patients of a labels.csv, or of the column that dataset.json names. The cases get nothing else."""
-    is_chosen = has_table(folder.snapshot.files) or bool(folder.description.tables)
-    has_patient_column = "patient" in folder.description.columns
+    is_chosen = has_table(table.snapshot.files) or bool(table.description.tables)
+    has_patient_column = "patient" in table.description.columns
     if not (is_chosen or has_patient_column):
         return Rows(cases)
     try:
-        rows = read_beside_masks(folder.snapshot, cases)
+        rows = read_beside_masks(table.snapshot, cases)
     except RefusedError:
         if is_chosen and has_patient_column:
             raise
@@ -136,23 +136,23 @@ def _rows_of_standard_layout(folder: CaseTable, cases: Sequence[Case]) -> Rows:
     return replace(rows, cases=[replace(case, table_patient=read.table_patient) for case, read in pairs])
 
 
-def _lists_cases(folder: CaseTable, rows: Rows) -> bool:
+def _lists_cases(table: CaseTable, rows: Rows) -> bool:
     """Return whether dataset.json lists the cases, in which case folder names are not taken for patients or splits.
 
     A labels.csv counts as part of that list, because the DICOM import puts scans that have a class but no mask in
     imagesTs.
     """
-    has_own_table = rows.tables.is_chosen and not folder.description.tables
-    return folder.description.lists_cases or (folder.format in LISTED_FORMATS and (has_own_table or not rows.targets))
+    has_own_table = rows.tables.is_chosen and not table.description.tables
+    return table.description.lists_cases or (table.format in LISTED_FORMATS and (has_own_table or not rows.targets))
 
 
-def _read_with_cases(folder: CaseTable, rows: Rows) -> set[Path]:
+def _read_with_cases(table: CaseTable, rows: Rows) -> set[Path]:
     """Return the files whose splits the cases already have."""
-    paths: set[Path | None] = set(folder.case_tables)
+    paths: set[Path | None] = set(table.case_tables)
     if rows.targets:
         paths.update(case.table for case in rows.cases)
-    if folder.format in LISTED_FORMATS:
-        paths.add(folder.description.path)
+    if table.format in LISTED_FORMATS:
+        paths.add(table.description.path)
     return set(filter(None, paths))
 
 

@@ -38,13 +38,13 @@ def find_classified(snapshot: Snapshot, targets: Wanted | None = None) -> CaseTa
         extras = with_colours(replace(scans, cases=tuple(test_cases), channels=stored_channels)).cases
         return find_classes(snapshot, cases, targets, extras, scans.case_tables)
 
-    folder, rows = assign(scans, read_rows)
-    cases, notices = spell_classes(folder.cases, rows)
+    table, rows = assign(scans, read_rows)
+    cases, notices = spell_classes(table.cases, rows)
     return replace(
-        folder,
+        table,
         format=TABLE_FORMAT if rows.tables.main else FOLDERS_FORMAT,
         cases=tuple(sorted(cases, key=lambda case: case.name)),
-        test_cases=tuple(case for case in folder.test_cases if case.split == Split.TEST),
-        notices=folder.notices + notices,
+        test_cases=tuple(case for case in table.test_cases if case.split == Split.TEST),
+        notices=table.notices + notices,
         has_classes=True,
     )

@@ -27,35 +27,35 @@ _UNUSED = (
 )
 
 
-def without_doubtful_health(folder: CaseTable) -> CaseTable:
+def without_doubtful_health(table: CaseTable) -> CaseTable:
     """Mark the cases as unusable if none has a mask, and the dataset may hold masks that were not read.
 
     Raises:
         RefusedError: LABEL_MISSING if some scans count as healthy, although a mask is named after no scan.
     """
-    if folder.stray_masks and any(case.is_blank for case in folder.cases):
+    if table.stray_masks and any(case.is_blank for case in table.cases):
         cause = 'a mask is named after no scan, so "missingMasks" may count an ill patient as healthy'
         remedy = "name each mask after its scan, or move it out of the dataset"
-        raise StrayMaskError(Reason.LABEL_MISSING, cause, f"{cause}: {listed(folder.stray_masks)}", remedy)
-    has_masks = any(case.label or case.masks for case in folder.cases)
-    if has_masks or not any(case.is_blank for case in folder.cases):
-        return folder
-    if folder.snapshot.unopened:
+        raise StrayMaskError(Reason.LABEL_MISSING, cause, f"{cause}: {listed(table.stray_masks)}", remedy)
+    has_masks = any(case.label or case.masks for case in table.cases)
+    if has_masks or not any(case.is_blank for case in table.cases):
+        return table
+    if table.snapshot.unopened:
         fault = _UNOPENED
-    elif _has_unread_masks(folder):
+    elif _has_unread_masks(table):
         fault = _UNUSED
     else:
-        return folder
-    cases = [replace(case, is_blank=False, fault=fault) if case.is_blank else case for case in folder.cases]
-    return replace(folder, cases=tuple(cases))
+        return table
+    cases = [replace(case, is_blank=False, fault=fault) if case.is_blank else case for case in table.cases]
+    return replace(table, cases=tuple(cases))
 
 
-def _has_unread_masks(folder: CaseTable) -> bool:
-    scans = {path for case in folder.cases + folder.test_cases for path in case.files}
-    others = [path for path in folder.snapshot.files if path not in scans]
+def _has_unread_masks(table: CaseTable) -> bool:
+    scans = {path for case in table.cases + table.test_cases for path in case.files}
+    others = [path for path in table.snapshot.files if path not in scans]
     if describe_annotations(others) or describe_unread(others):
         return True
-    return any(_may_be_mask(folder.root, path) for path in others)
+    return any(_may_be_mask(table.root, path) for path in others)
 
 
 def _may_be_mask(root: Path, path: Path) -> bool:

@@ -156,20 +156,20 @@ def _undrawn(description: Description, labels: Labels) -> tuple[str, ...]:
     return tuple(name for name in labels if name in undrawn)
 
 
-def _stored_twice(folder: CaseTable) -> tuple[SiteFinding, ...]:
-    used = {path for case in folder.cases for path in case.files}
-    doubles = {path for group in versions(folder.snapshot.files) if not used.issuperset(group) for path in group}
+def _stored_twice(table: CaseTable) -> tuple[SiteFinding, ...]:
+    used = {path for case in table.cases for path in case.files}
+    doubles = {path for group in versions(table.snapshot.files) if not used.issuperset(group) for path in group}
     return finding_about(
-        [case.name for case in folder.cases if not doubles.isdisjoint(case.files)],
+        [case.name for case in table.cases if not doubles.isdisjoint(case.files)],
         Code.CASES_REPEATED,
         "cases have the same file with two extensions; the declared one is read, or .nii.gz if none is declared",
         "Remove the outdated file.",
     )
 
 
-def _not_applied(folder: CaseTable, labels: Labels) -> tuple[SiteFinding, ...]:
-    description = folder.description
-    if folder.format in LISTED_FORMATS:
+def _not_applied(table: CaseTable, labels: Labels) -> tuple[SiteFinding, ...]:
+    description = table.description
+    if table.format in LISTED_FORMATS:
         return ()
     # Beside a table of cases, these may remain for nnU-Net and MONAI.
     of_lists = () if description.case_tables else ("numTraining", "numValidation", "file_ending")
@@ -178,6 +178,6 @@ def _not_applied(folder: CaseTable, labels: Labels) -> tuple[SiteFinding, ...]:
         keys.append("labels")
     if not keys:
         return ()
-    message = f"the folder is read as {folder.format}, without these fields of dataset.json: {', '.join(keys)}"
+    message = f"the folder is read as {table.format}, without these fields of dataset.json: {', '.join(keys)}"
     remedy = 'Remove them, or give "modality", "labels" and "training" and set data.format to auto.'
     return (SiteFinding.of(Code.FIELDS_NOT_APPLIED, len(keys), message, remedy),)

@@ -46,8 +46,8 @@ def find_scans_of_any_layout(
         found = declared_cases(snapshot)
         masks = {path: Unused.MASK for case in found.cases for path in case.files}
         cases = tuple(replace(case, label=None, masks={}) for case in found.cases)
-        folder = replace(found, format=TABLE_FORMAT, cases=cases, unused={**found.unused, **masks})
-        return with_colours(folder), folder.channels
+        table = replace(found, format=TABLE_FORMAT, cases=cases, unused={**found.unused, **masks})
+        return with_colours(table), table.channels
     # The layouts for segmentation name cases, channels and patients; their labels do not matter here.
     known = None
     with suppress(UnnamedMasksError):
@@ -60,10 +60,10 @@ def find_scans_of_any_layout(
         tested = [replace(case, label=None, masks={}, split=Split.TEST) for case in known.test_cases if case.images]
         used = {path for case in (*known.cases, *known.test_cases) for path in case.files}
         others = group_scans([path for path in images if path not in used], known.channels, root, description)
-        folder = CaseTable(snapshot, known.format, tuple(scans), known.channels, {}, test_cases=(*tested, *others))
-        folder = replace(folder, unused={path: Unused.MASK for case in known.cases for path in case.files})
+        table = CaseTable(snapshot, known.format, tuple(scans), known.channels, {}, test_cases=(*tested, *others))
+        table = replace(table, unused={path: Unused.MASK for case in known.cases for path in case.files})
     elif images:
-        folder = _loose_scans(snapshot, images, tables)
+        table = _loose_scans(snapshot, images, tables)
     else:
         cause = f"no scan found among {count_kinds(files)}"
         remedy = (
@@ -71,7 +71,7 @@ def find_scans_of_any_layout(
             "data import` first"
         )
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
-    return with_colours(folder), folder.channels
+    return with_colours(table), table.channels
 
 
 def _loose_scans(snapshot: Snapshot, images: Sequence[Path], tables: Sequence[Table]) -> CaseTable:

@@ -39,28 +39,28 @@ def find_unlabelled(whole: Snapshot, ignored: Collection[Path] = ()) -> CaseTabl
     snapshot = whole.without(ignored)
     root, description = snapshot.root, snapshot.description
     tables = find_tables(snapshot, []).tables
-    folder, stored_channels = find_scans_of_any_layout(snapshot, "auto", tables)
+    table, stored_channels = find_scans_of_any_layout(snapshot, "auto", tables)
     # A standard layout omits scans without a mask, such as those that `data import` writes to imagesTs.
-    unlisted = tuple(case for case in folder.test_cases if case.split != Split.TEST)
-    scans = [*folder.cases, *with_colours(replace(folder, cases=unlisted, channels=stored_channels)).cases]
-    folder = replace(
-        folder,
+    unlisted = tuple(case for case in table.test_cases if case.split != Split.TEST)
+    scans = [*table.cases, *with_colours(replace(table, cases=unlisted, channels=stored_channels)).cases]
+    table = replace(
+        table,
         cases=tuple(replace(case, classes={}, is_blank=False, needs_no_label=True) for case in scans),
-        test_cases=tuple(case for case in folder.test_cases if case.split == Split.TEST),
+        test_cases=tuple(case for case in table.test_cases if case.split == Split.TEST),
         labels={},
         ignores_labels=True,
     )
     if not description.lists_cases:
-        folder = _without_excluded_folders(root, _without_unpaired_masks(root, folder))
-    folder = _as_in_check(whole, assign_without_labels(folder))
+        table = _without_excluded_folders(root, _without_unpaired_masks(root, table))
+    table = _as_in_check(whole, assign_without_labels(table))
     return replace(
-        folder,
+        table,
         format=UNLABELLED,
-        cases=tuple(sorted(folder.cases, key=lambda case: case.name)),
+        cases=tuple(sorted(table.cases, key=lambda case: case.name)),
     )
 
 
-def _as_in_check(snapshot: Snapshot, folder: CaseTable) -> CaseTable:
+def _as_in_check(snapshot: Snapshot, table: CaseTable) -> CaseTable:
     """Give each scan the patient and the split that `data check` shows, by which the hospital writes its lists.
 
     Cases that another source gives one patient stay together, and each name of a patient can still be used to opt out.
@@ -69,23 +69,23 @@ def _as_in_check(snapshot: Snapshot, folder: CaseTable) -> CaseTable:
         checked = find_any(replace(snapshot, layout="auto"))
     except RefusedError:
         # Without labels, the hospital checks the folder as unlabelled too.
-        return folder
+        return table
     by_file = {path: case for case in checked.cases for path in case.image_files}
     cases = []
-    for case in folder.cases:
+    for case in table.cases:
         shown = next((by_file[path] for path in case.image_files if path in by_file), None)
         cases.append(_with_declarations_of(shown, case) if shown else case)
-    scans = [*cases, *folder.test_cases]
-    own = Given.by("the scans without labels", scans, [case.patient for case in folder.cases + folder.test_cases])
+    scans = [*cases, *table.test_cases]
+    own = Given.by("the scans without labels", scans, [case.patient for case in table.cases + table.test_cases])
     sources = {topic: checked.sources[topic] for topic in ("patients", "split") if topic in checked.sources}
-    sources |= folder.sources
+    sources |= table.sources
     scans, source = join_patients(scans, sources.get("patients", ""), own, len(cases))
     return replace(
-        folder,
+        table,
         cases=tuple(scans[: len(cases)]),
         test_cases=tuple(scans[len(cases) :]),
         sources=sources | {"patients": source} if source else sources,
-        split_fault=folder.split_fault or checked.split_fault,
+        split_fault=table.split_fault or checked.split_fault,
     )
 
 
@@ -108,19 +108,19 @@ def _with_declarations_of(shown: Case, case: Case) -> Case:
     )
 
 
-def _without_excluded_folders(root: Path, folder: CaseTable) -> CaseTable:
+def _without_excluded_folders(root: Path, table: CaseTable) -> CaseTable:
     """Leave out the scans in folders such as withdrawn/, which are named like a list of exclusions or opt-outs."""
-    places = {name for case in folder.cases for path in case.image_files for name in folders_of(root, path)}
+    places = {name for case in table.cases for path in case.image_files for name in folders_of(root, path)}
     excluding = set(filter(is_named_for_exclusions, places))
     kept = []
     left_out = []
-    for case in folder.cases:
+    for case in table.cases:
         if any(excluding.intersection(folders_of(root, path)) for path in case.image_files):
             left_out.append(case)
         else:
             kept.append(case)
     if not left_out:
-        return folder
+        return table
     remedy = 'rename the folder, or give the paths of all scans with "scanPath" in dataset.json'
     if not kept:
         raise RefusedError(Reason.DATASET_EMPTY, "all scans lie in a folder that is named for excluded scans", remedy)
@@ -130,25 +130,25 @@ def _without_excluded_folders(root: Path, folder: CaseTable) -> CaseTable:
         "scans are left out, because their folder is named for excluded scans",
         f"If they may be used, {remedy}.",
     )
-    unused = {**folder.unused, **{path: Unused.EXCLUDED for case in left_out for path in case.image_files}}
-    return replace(folder, cases=tuple(kept), unused=unused, notices=folder.notices + notices)
+    unused = {**table.unused, **{path: Unused.EXCLUDED for case in left_out for path in case.image_files}}
+    return replace(table, cases=tuple(kept), unused=unused, notices=table.notices + notices)
 
 
-def _without_unpaired_masks(root: Path, folder: CaseTable) -> CaseTable:
+def _without_unpaired_masks(root: Path, table: CaseTable) -> CaseTable:
     """Leave out the supposed scans whose values show that they are masks, although no scan has their names."""
-    single = [case.image_files[0] for case in folder.cases if len(case.image_files) == 1]
+    single = [case.image_files[0] for case in table.cases if len(case.image_files) == 1]
     masks = {path for kind in mask_kinds(root, single) for path in kind}
-    scans = tuple(case for case in folder.cases if masks.isdisjoint(case.image_files))
+    scans = tuple(case for case in table.cases if masks.isdisjoint(case.image_files))
     if not (masks and scans):
-        return folder
+        return table
     notices = finding_about(
-        [case.name for case in folder.cases if not masks.isdisjoint(case.image_files)],
+        [case.name for case in table.cases if not masks.isdisjoint(case.image_files)],
         Code.FILES_UNUSED,
         "images are left out, because their values are those of masks",
         'If they are scans, give the paths of all scans with "scanPath" in dataset.json.',
     )
-    unused = {**folder.unused, **dict.fromkeys(masks, Unused.MASK)}
-    return replace(folder, cases=scans, unused=unused, notices=folder.notices + notices)
+    unused = {**table.unused, **dict.fromkeys(masks, Unused.MASK)}
+    return replace(table, cases=scans, unused=unused, notices=table.notices + notices)
 
 
 def has_no_labels(root: Path) -> bool:

@@ -55,19 +55,19 @@ def other_scans(
     return rivals
 
 
-def other_channels(folder: CaseTable) -> list[OfferedDescription]:
+def other_channels(table: CaseTable) -> list[OfferedDescription]:
     """Return settings of dataset.json to suggest if each case has several images, which may not all be channels.
 
     There is one suggestion for using each image alone, and one for using all as channels. There are none if all images
     are named after usual modalities.
     """
-    drawn = [case for case in folder.cases if case.label or case.masks]
-    if not drawn or len(folder.channels) < 2 or all(map(is_modality, folder.channels)):
+    drawn = [case for case in table.cases if case.label or case.masks]
+    if not drawn or len(table.channels) < 2 or all(map(is_modality, table.channels)):
         return []
     sample = tuple(path for case in evenly(drawn, _SAMPLE) for path in case.files)
-    meanings: dict[str, Sequence[str]] = {f'only the scans "{name}"': (name,) for name in folder.channels}
-    meanings["all scans as channels"] = folder.channels
-    unlabelled = len(folder.cases) - len(drawn)
+    meanings: dict[str, Sequence[str]] = {f'only the scans "{name}"': (name,) for name in table.channels}
+    meanings["all scans as channels"] = table.channels
+    unlabelled = len(table.cases) - len(drawn)
     return [
         OfferedDescription(meaning, {"channel_names": list(channels)}, len(drawn), unlabelled, sample)
         for meaning, channels in meanings.items()

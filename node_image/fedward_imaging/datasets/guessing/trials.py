@@ -38,28 +38,28 @@ def _tried(choice: OfferedDescription, find: Find) -> Iterator[OfferedDescriptio
         yield choice
         return
     try:
-        folder = find(choice.fields, choice.sample)
+        table = find(choice.fields, choice.sample)
     except RefusedError:
         return
     reasons = set()
-    for found in folder.cases:
+    for found in table.cases:
         case = replace(found, grid_channel=choice.fields.get("resampleTo", ""))
-        problem = check_case(folder, case, folder.channels, lambda _, __: None).problem
+        problem = check_case(table, case, table.channels, lambda _, __: None).problem
         if problem is None:
             yield choice
             return
         reasons.add(problem.reason)
-    if Reason.AFFINE_MISMATCH in reasons and "resampleTo" not in choice.fields and (channel := _drawn_channel(folder)):
+    if Reason.AFFINE_MISMATCH in reasons and "resampleTo" not in choice.fields and (channel := _drawn_channel(table)):
         meaning = f"{choice.meaning}, resampled if the patient lay still"
         yield from _tried(replace(choice, meaning=meaning, fields={**choice.fields, "resampleTo": channel}), find)
 
 
-def _drawn_channel(folder: CaseTable) -> str | None:
+def _drawn_channel(table: CaseTable) -> str | None:
     """Return the first channel whose image has the same size as the mask, judging by the dataset's first case.
 
     Return None if no channel has that size, or if the case has only one image file.
     """
-    case = folder.cases[0]
+    case = table.cases[0]
     mask = read_grid(case.files[-1])
     if mask is None or len(case.image_files) < 2:
         return None

@@ -80,7 +80,7 @@ class Dataset:
     """A dataset whose patients, opt-outs and exclusions are known, but whose scans have not been read yet.
 
     Attributes:
-        folder: All that was found, also the excluded cases. Take cases from `declared` or `check` instead.
+        table: All that was found, also the excluded cases. Take cases from `declared` or `check` instead.
         channels: The channels that are read.
         enrolment: Restricts the cases to the cohort of the job in which this process runs, if there is one.
         opt_outs: The patients whom each line of the opt-outs means.
@@ -92,23 +92,23 @@ class Dataset:
         self._root = found.root
         self.selection = selection
         self.channels = selection.channels or found.channels
-        self.folder = with_misspelt_entries(with_common_grid(found))
+        self.table = with_misspelt_entries(with_common_grid(found))
         if selection.is_external:
-            self.folder = with_names_of_model(self.folder, self.channels, data)
+            self.table = with_names_of_model(self.table, self.channels, data)
         if selection.may_lack_channels:
-            self.folder = with_incomplete_cases(self.folder, self.channels)
-        self._patients = case_patients(self.folder, data)
+            self.table = with_incomplete_cases(self.table, self.channels)
+        self._patients = case_patients(self.table, data)
         self.enrolment = Enrolment(
             found.root, has_test=bool(data.test_share), is_external=selection.is_external, is_fold=bool(data.fold)
         )
-        check_consent_in_workbooks(self.folder)
-        self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.folder.cases, self._patients)))
+        check_consent_in_workbooks(self.table)
+        self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.table.cases, self._patients)))
         if self.enrolment.has_begun():
-            self.folder = with_fault_as_notice(self.folder)
+            self.table = with_fault_as_notice(self.table)
         self.opt_outs = self.enrolment.matches
         self._check_patients_are_read()
-        self.set_aside = set_aside(self.folder)
-        self._without_patient = without_known_patient(self.folder, has_opt_outs=self._has_opt_outs())
+        self.set_aside = set_aside(self.table)
+        self._without_patient = without_known_patient(self.table, has_opt_outs=self._has_opt_outs())
         self._copies: dict[str, Exclusion] = {}
         self._rows: list[Case] | None = None
         self._signatures: dict[str, bytes] = {}
@@ -129,9 +129,9 @@ class Dataset:
         """
         if self._rows is None:
             opted_out = self.opt_outs.excluded
-            splits = declared_splits(self.folder, self.selection.data)
+            splits = declared_splits(self.table, self.selection.data)
             self._rows = []
-            for case, patient, split in zip(self.folder.cases, self._patients, splits, strict=True):
+            for case, patient, split in zip(self.table.cases, self._patients, splits, strict=True):
                 exclusion = Exclusion.OPTED_OUT if patient in opted_out else self._exclusion(case)
                 self._rows.append(_as_row(case, patient, split, exclusion))
         return list(self._rows)
@@ -152,7 +152,7 @@ class Dataset:
     @cached_property
     def suspects(self) -> list[Suspects]:
         """The cases that seem to be one patient's, although the dataset does not declare that."""
-        return find_suspects(self.folder, self.selection.data, may_use_classes=self.selection.joins_near_copies)
+        return find_suspects(self.table, self.selection.data, may_use_classes=self.selection.joins_near_copies)
 
     def suspected_lots(self) -> dict[str, str]:
         """Return `CheckedDataset.drawn_with` as far as it is known without reading a scan."""
@@ -166,7 +166,7 @@ class Dataset:
         scans = self._test_scans()
         if not (scans and self.opt_outs.verdicts):
             return self.opt_outs
-        pairs = [*zip(self.folder.cases, self._patients, strict=True), *scans]
+        pairs = [*zip(self.table.cases, self._patients, strict=True), *scans]
         lines = [each.line for each in self.opt_outs.verdicts]
         among_all = match_lines(lines, (candidate_of(case, patient).named(self._root) for case, patient in pairs))
         by_line = {each.line: each for each in among_all.verdicts}
@@ -187,7 +187,7 @@ class Dataset:
             "cases have nearly the same scan as a patient who has opted out, and are still used",
             "Compare the scans before you delete any. If they show that patient, add these cases to the opt-outs.",
         )
-        return [*opt_out_notices(self.folder, self.selection.data, self.opt_outs), *copies, *near_copies]
+        return [*opt_out_notices(self.table, self.selection.data, self.opt_outs), *copies, *near_copies]
 
     def copies(self, exclusion: Exclusion) -> list[str]:
         """Return the names of the cases that an exclusion reaches only because they repeat an excluded case.
@@ -198,16 +198,16 @@ class Dataset:
 
     def unread_declarations(self) -> Iterator[Unread]:
         """Yield the files that are not read, although they may exclude a case that is used."""
-        if not has_suspects(self.folder.snapshot):
+        if not has_suspects(self.table.snapshot):
             return iter(())
         rows = self.declared()
-        are_members = self.enrolment.are_used(list(map(candidate_of, self.folder.cases, self._patients)))
+        are_members = self.enrolment.are_used(list(map(candidate_of, self.table.cases, self._patients)))
         unused = {
             row.name
             for row, is_member in zip(rows, are_members, strict=True)
             if row.exclusion or (row.split is Split.UNUSED and not (is_member or self.selection.is_external))
         }
-        return find_unread(self.folder, rows, unused)
+        return find_unread(self.table, rows, unused)
 
     def check(self, read: Reader[T]) -> CheckedDataset[T]:
         """Read the cases that may be used, and split their patients.
@@ -220,18 +220,18 @@ class Dataset:
         self.check_channels()
         if self._refuses_misreadings():
             refuse_unclear_cells(
-                self.folder, {case.name: patient for case, patient in self._without_opt_outs()}, self.selection
+                self.table, {case.name: patient for case, patient in self._without_opt_outs()}, self.selection
             )
         if unread := next(self.unread_declarations(), None):
             raise unread.error()
         if self._refuses_misreadings():
             self.check_patients()
         wanted = self._wanted()
-        results = iter(read(replace(self.folder, cases=tuple(compress(self.folder.cases, wanted)))))
+        results = iter(read(replace(self.table, cases=tuple(compress(self.table.cases, wanted)))))
         # The others count as unusable, so that they keep their rank in the split and no other patient moves.
         checked = [
             next(results) if is_wanted else Checked(case, problem=_NOT_READ)
-            for case, is_wanted in zip(self.folder.cases, wanted, strict=True)
+            for case, is_wanted in zip(self.table.cases, wanted, strict=True)
         ]
         self.exclude_copies(checked)
         if any(map(self.copies, Exclusion)):
@@ -240,26 +240,26 @@ class Dataset:
         placed = self._placed(checked)
         if self._refuses_misreadings():
             patients = {each.case.name: each.patient for each in placed.cases}
-            refuse_misreadings(self.folder, placed.read, patients, self.selection)
+            refuse_misreadings(self.table, placed.read, patients, self.selection)
         return placed
 
     def draw_unread(self) -> CheckedDataset[None]:
         """Split the patients before any scan is read. Damaged files and copies can still move some of them."""
-        pairs = zip(self.folder.cases, self._wanted(), strict=True)
+        pairs = zip(self.table.cases, self._wanted(), strict=True)
         return self._placed([Checked(case, problem=None if is_wanted else _NOT_READ) for case, is_wanted in pairs])
 
     def check_channels(self) -> None:
         """Raise RefusedError (MODALITY_MISSING) if the dataset lacks a channel that is read."""
-        check_offered(self.folder, self.channels)
+        check_offered(self.table, self.channels)
 
     def check_patients(self) -> None:
         """Refuse to draw a new split through patients whom the dataset has meant to declare."""
         if self.selection.is_external or self.enrolment.has_begun():
             return
-        pairs = zip(self.folder.cases, self.declared(), strict=True)
+        pairs = zip(self.table.cases, self.declared(), strict=True)
         drawn = [case for case, row in pairs if row.split is Split.UNDECIDED and not row.exclusion]
         labelled = [case for case in drawn if case.is_labelled]
-        check_patients_are_known(self.folder, self.selection.data, labelled)
+        check_patients_are_known(self.table, self.selection.data, labelled)
 
     def exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
         """Exclude those of the checked cases that repeat an excluded case."""
@@ -277,7 +277,7 @@ class Dataset:
 
     def notices_about(self, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
         """Return the warnings about the files, the patients and the split, once the cases have been checked."""
-        notices = notices_of(self.folder, checked, self.selection.data)
+        notices = notices_of(self.table, checked, self.selection.data)
         return with_left_out_notice(notices, self.left_out_without_patient())
 
     def left_out_without_patient(self) -> list[str]:
@@ -287,15 +287,15 @@ class Dataset:
 
     def _refuses_misreadings(self) -> bool:
         # A begun job keeps its cohort, and the sites of a pool were checked as a whole when it was written.
-        return self.selection.refuses_misreadings and not (self.enrolment.has_begun() or self.folder.origins)
+        return self.selection.refuses_misreadings and not (self.enrolment.has_begun() or self.table.origins)
 
     def _has_opt_outs(self) -> bool:
         return any(not verdict.line.is_header for verdict in self.opt_outs.verdicts)
 
     def _check_patients_are_read(self) -> None:
         """Refuse opt-outs while the table of patients is unusable, because they would miss a patient's other scans."""
-        fault = self.folder.patients_fault
-        if fault is None or not self._has_opt_outs() or any(case.patient for case in self.folder.cases):
+        fault = self.table.patients_fault
+        if fault is None or not self._has_opt_outs() or any(case.patient for case in self.table.cases):
             return
         cause = "the opt-outs cannot be followed without the table of patients, and "
         raise ExplainedError(Reason.MALFORMED, cause + fault.cause, cause + at_site(fault).cause, fault.remedy)
@@ -304,7 +304,7 @@ class Dataset:
         """Give each checked case its final patient and split."""
         data = self.selection.data
         selection = self.selection
-        patients = case_patients(self.folder, data, checked)
+        patients = case_patients(self.table, data, checked)
         if self._needs_search(checked):
             near_copies = NearCopies.among(checked, patients, self._root)
         else:
@@ -315,7 +315,7 @@ class Dataset:
             splits = [Split.TEST if each.is_usable else Split.UNUSED for each in checked]
         else:
             splits = split_cases(
-                self.folder,
+                self.table,
                 checked,
                 data,
                 selection.seed,
@@ -324,8 +324,8 @@ class Dataset:
                 may_use_classes=selection.joins_near_copies,
             )
             if selection.fits_split_to_classes:
-                splits = without_unscorable_groups(self.folder, patients, splits, selection.min_cases)
-        left_out = copies_of_held_out(self.folder, splits, copies) if not selection.is_external else set()
+                splits = without_unscorable_groups(self.table, patients, splits, selection.min_cases)
+        left_out = copies_of_held_out(self.table, splits, copies) if not selection.is_external else set()
         splits = [Split.UNUSED if position in left_out else split for position, split in enumerate(splits)]
         cases = list(map(PlacedCase, checked, patients, splits))
         names = frozenset(checked[position].case.name for position in left_out)
@@ -338,16 +338,16 @@ class Dataset:
             return {}
         declared: Sequence[Split] = [Split.UNDECIDED] * len(patients)
         if not self.selection.is_external:
-            declared = declared_splits(self.folder, self.selection.data)
+            declared = declared_splits(self.table, self.selection.data)
         return shared_lots(patients, declared, [*suspected, *copies])
 
     def _joins_near_copies(self) -> bool:
         """Return whether near-duplicates affect the split. The data check and a trainer must agree on that."""
         if not self.selection.joins_near_copies:
             return False
-        cases = self.folder.cases
+        cases = self.table.cases
         is_large = len(cases) > MAX_SEARCHED_CASES
-        return not (is_large and all(has_declared_patient(case, self.folder, self.selection.data) for case in cases))
+        return not (is_large and all(has_declared_patient(case, self.table, self.selection.data) for case in cases))
 
     def _needs_search(self, checked: Sequence[Checked[Any]]) -> bool:
         """Return whether to search for near-duplicates, which takes quadratic time.
@@ -365,7 +365,7 @@ class Dataset:
 
     def _near_copies_of_opted_out(self) -> list[str]:
         """Return the names of the checked cases that resemble an opted-out scan. They may show somebody else."""
-        cases = self.folder.cases
+        cases = self.table.cases
         signatures = [b"" if case.name in self._copies else self._signatures.get(case.name, b"") for case in cases]
         if not (self.opt_outs.verdicts and any(signatures)):
             return []
@@ -379,28 +379,28 @@ class Dataset:
         )
         files = [path for case in staying for path in case.files]
         if not self.opt_outs.verdicts:  # otherwise a file that only another task reads may be such a patient's
-            files += self.folder.unused
+            files += self.table.unused
         with open_record(self._root) as record:
             record.keep_only(files)
 
     def _test_scans(self) -> list[tuple[Case, str]]:
         """Return the test scans that dataset.json lists and that are not in `folder.cases`, each with its patient."""
-        known = {(case.name, case.image_files) for case in self.folder.cases}
-        scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
+        known = {(case.name, case.image_files) for case in self.table.cases}
+        scans = [case for case in self.table.test_cases if (case.name, case.image_files) not in known]
         return list(zip(scans, group_cases(scans, self.selection.data.patient_pattern), strict=True))
 
     def _without_opt_outs(self) -> list[tuple[Case, str]]:
         """Return the cases whose patients have not opted out, each with its patient."""
         opted_out = self.opt_outs.excluded
-        pairs = zip(self.folder.cases, self._patients, strict=True)
+        pairs = zip(self.table.cases, self._patients, strict=True)
         return [(case, patient) for case, patient in pairs if patient not in opted_out]
 
     def _excluded_originals(self) -> Originals:
         patients = self.opt_outs_with_test_scans().excluded
-        pairs = [*zip(self.folder.cases, self._patients, strict=True), *self._test_scans()]
+        pairs = [*zip(self.table.cases, self._patients, strict=True), *self._test_scans()]
         opted_out = [case for case, patient in pairs if patient in patients and case.images]
-        aside = [case for case in self.folder.cases if case.name in self.set_aside]
-        return Originals(self.folder, self.channels, opted_out, aside)
+        aside = [case for case in self.table.cases if case.name in self.set_aside]
+        return Originals(self.table, self.channels, opted_out, aside)
 
     def _exclusion(self, case: Case) -> Exclusion | None:
         if case.name in self._copies:
@@ -409,7 +409,7 @@ class Dataset:
             return Exclusion.SET_ASIDE
         is_counted_for_class = self.selection.counts_other_classes and case.has_other_class
         is_counted_for_row = self.selection.counts_empty_targets and bool(case.lines)
-        if self.folder.is_unclassified(case) and not (is_counted_for_class or is_counted_for_row):
+        if self.table.is_unclassified(case) and not (is_counted_for_class or is_counted_for_row):
             return Exclusion.NO_CLASS
         if case.name in self._without_patient:
             return Exclusion.NO_PATIENT
@@ -434,7 +434,7 @@ class Dataset:
         if unclear := next((each for each in self.opt_outs.objections() if each.held), None):
             return f"no case can be used because of {unclear.message}", ""
         return (
-            f"none of {len(self.folder.cases)} cases can be used: their patients have opted out, or they were added "
+            f"none of {len(self.table.cases)} cases can be used: their patients have opted out, or they were added "
             "or renamed after the job began",
             "restore the data, or start a new job",
         )
@@ -483,7 +483,7 @@ class CheckedDataset(Generic[T]):
             'Remove the copies. To use such a case once, take it out of "setAside".',
         )
         notices = dataset.notices_about([each.checked for each in self.cases])
-        notices += suspect_notices(dataset.folder, dataset.suspects, [each.split for each in self.cases])
+        notices += suspect_notices(dataset.table, dataset.suspects, [each.split for each in self.cases])
         return [*notices, *copies, *self.near_copies.notices()]
 
     def counts(self) -> Inspection:
@@ -493,7 +493,7 @@ class CheckedDataset(Generic[T]):
         """
         distinct = [each for each in self.read if each.copy_of is None]
         problems = Counter(Problem(each.problem.reason.value) for each in distinct if each.problem is not None)
-        problems[Problem.FOLDER_UNREADABLE] = self.dataset.folder.snapshot.unopened
+        problems[Problem.FOLDER_UNREADABLE] = self.dataset.table.snapshot.unopened
         return Inspection(
             cases=len(distinct),
             labelled=sum(each.values is not None for each in distinct),

@@ -33,9 +33,9 @@ class Originals:
     """
 
     def __init__(
-        self, folder: CaseTable, channels: Sequence[str], opted_out: Sequence[Case], set_aside: Sequence[Case]
+        self, table: CaseTable, channels: Sequence[str], opted_out: Sequence[Case], set_aside: Sequence[Case]
     ) -> None:
-        self._folder = folder
+        self._folder = table
         self._channels = tuple(channels)
         self._opted_out = opted_out
         self._set_aside = set_aside

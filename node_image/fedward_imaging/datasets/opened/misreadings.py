@@ -28,7 +28,7 @@ _Cases = Sequence[Checked[Any]]
 _Patients = Mapping[str, str]
 
 
-def refuse_misreadings(folder: CaseTable, cases: _Cases, patients: _Patients, selection: Selection) -> None:
+def refuse_misreadings(table: CaseTable, cases: _Cases, patients: _Patients, selection: Selection) -> None:
     """Check the cases that have been read, whose patients `patients` has by the name of the case.
 
     Raises:
@@ -39,14 +39,14 @@ def refuse_misreadings(folder: CaseTable, cases: _Cases, patients: _Patients, se
         # The cases' own problems say more, such as that the masks are of another BraTS release.
         return
     _check_unnamed_values(cases, patients)
-    if not folder.description.labels:
+    if not table.description.labels:
         _check_background(usable, patients)
-    if not folder.description.has_complete_masks:
+    if not table.description.has_complete_masks:
         _check_slices(usable, patients)
     _check_intercept(usable, patients, selection)
 
 
-def refuse_unclear_cells(folder: CaseTable, patients: _Patients, selection: Selection) -> None:
+def refuse_unclear_cells(table: CaseTable, patients: _Patients, selection: Selection) -> None:
     """Check the columns to predict. `patients` has the patient of each case that may be used, by the case's name.
 
     Without a job, only a dataset's single column stops it. Several may be one for each class, marked with an x.
@@ -55,10 +55,10 @@ def refuse_unclear_cells(folder: CaseTable, patients: _Patients, selection: Sele
         RefusedError: DATASET_FORMAT_UNKNOWN.
     """
     notices = []
-    for notice in folder.notices:
+    for notice in table.notices:
         if notice.misread_targets and len({patients[name] for name in notice.cases if name in patients}) > 1:
             notices.append(notice)
-    if not notices or not (selection.targets or len(folder.targets) == 1):
+    if not notices or not (selection.targets or len(table.targets) == 1):
         return
     cause = "a table of labels has -1 or blank cells whose meaning is not declared"
     remedy = 'declare it under "cellValues" in dataset.json'

@@ -65,27 +65,27 @@ class PooledDataset(Dataset):
             with _naming(site):
                 dataset = Dataset(folder, replace(selection, channels=self.channels))
                 cases = dataset.declared()
-            own = _origins(site, dataset.folder, cases, pool.sites[site])
+            own = _origins(site, dataset.table, cases, pool.sites[site])
             origins |= own
             verdicts += _verdicts(site, dataset.opt_outs, cases, own)
             self._sites[site] = dataset
         if not origins:
             cause = "none of the pool's cases is in the folders of its sites any more"
             raise RefusedError(Reason.DATASET_EMPTY, cause, "restore the data, or write the pool again")
-        folders = {site: dataset.folder for site, dataset in self._sites.items()}
-        self.folder = pooled_folder(snapshot, folders, origins, self.channels)
+        folders = {site: dataset.table for site, dataset in self._sites.items()}
+        self.table = pooled_folder(snapshot, folders, origins, self.channels)
         self.opt_outs = Matches(tuple(verdicts))
         self.suspects = []  # the sites' splits have allowed for them
         self.set_aside = frozenset(
             name for name, origin in origins.items() if origin.case.name in self._sites[origin.site].set_aside
         )
-        self._origins = [origins[case.name] for case in self.folder.cases]
+        self._origins = [origins[case.name] for case in self.table.cases]
         has_test = bool(selection.data.test_share)
         self.enrolment = Enrolment(
             snapshot.root, has_test=has_test, is_external=selection.is_external, matches=self.opt_outs
         )
         patients = [origin.patient for origin in self._origins]
-        self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.folder.cases, patients)))
+        self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.table.cases, patients)))
 
     def declared(self) -> list[Case]:
         """Return every case with its patient, its split and any reason for which its site excludes it."""
@@ -94,7 +94,7 @@ class PooledDataset(Dataset):
             for site, dataset in self._sites.items()
             for row in dataset.declared()
         }
-        return [replace(case, exclusion=exclusions[case.name]) for case in self.folder.cases]
+        return [replace(case, exclusion=exclusions[case.name]) for case in self.table.cases]
 
     def declared_test_scans(self) -> list[Case]:
         """Return no rows, because a pool has no separate test scans."""
@@ -120,7 +120,7 @@ class PooledDataset(Dataset):
     def copies(self, exclusion: Exclusion) -> list[str]:
         """Return the names of the pool's cases that an exclusion reaches only because they repeat an excluded case."""
         copies = (_pooled_names(site, dataset.copies(exclusion)) for site, dataset in self._sites.items())
-        return sorted(name for names in copies for name in names if name in self.folder.origins)
+        return sorted(name for names in copies for name in names if name in self.table.origins)
 
     def unread_declarations(self) -> Iterator[Unread]:
         """Yield the files in the sites' folders that look like a declaration, and that are not followed."""
@@ -136,15 +136,15 @@ class PooledDataset(Dataset):
     def exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
         """Exclude the cases that repeat an excluded case of their own site."""
         for site, own in self._by_site(checked).items():
-            as_at_site = [replace(each, case=self.folder.origins[each.case.name].case) for each in own]
+            as_at_site = [replace(each, case=self.table.origins[each.case.name].case) for each in own]
             self._sites[site].exclude_copies(as_at_site)
 
     def notices_about(self, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
         """Return the warnings from reading the cases. Those about a site's files and patients need all its cases."""
-        notices = list(self.folder.notices)
+        notices = list(self.table.notices)
         sites_of_scan = defaultdict(set)
         for site, own in self._by_site(checked).items():
-            of_site = reading_notices(self._sites[site].folder, own)
+            of_site = reading_notices(self._sites[site].table, own)
             notices += [each.changed(message=f"{site}: {each.message}") for each in of_site]
             for each in own:
                 sites_of_scan[each.image_digest].add(site)
@@ -183,7 +183,7 @@ class PooledDataset(Dataset):
     def _by_site(self, checked: Sequence[Checked[Any]]) -> dict[str, list[Checked[Any]]]:
         by_site = defaultdict(list)
         for each in checked:
-            by_site[self.folder.origins[each.case.name].site].append(each)
+            by_site[self.table.origins[each.case.name].site].append(each)
         return by_site
 
 
@@ -200,16 +200,16 @@ def _pooled_names(site: str, names: Iterable[str]) -> list[str]:
     return [pooled_name(site, name) for name in names]
 
 
-def _origins(site: str, folder: CaseTable, cases: Sequence[Case], declared: PooledSite) -> dict[str, Origin]:
+def _origins(site: str, table: CaseTable, cases: Sequence[Case], declared: PooledSite) -> dict[str, Origin]:
     """Return those of a site's cases that the pool lists, by their names in the pool."""
-    by_key = {case_key(case.name): (case, row.patient_or_name) for case, row in zip(folder.cases, cases, strict=True)}
+    by_key = {case_key(case.name): (case, row.patient_or_name) for case, row in zip(table.cases, cases, strict=True)}
     origins = {}
     for patient in declared.patients:
         own = [by_key[key] for key in patient.cases if key in by_key]
         # Equal scans may have joined several of the site's patients, who then have the shortest name.
         names = sorted((name for _, name in own), key=lambda name: (len(name), name))
         for case, _ in own:
-            origin = Origin(site, folder, case, pooled_name(site, names[0]), patient.split)
+            origin = Origin(site, table, case, pooled_name(site, names[0]), patient.split)
             origins[pooled_name(site, case.name)] = origin
     return origins
 

@@ -32,8 +32,8 @@ def common_channels(sites: Mapping[str, CaseTable], *, may_lack: bool) -> tuple[
         RefusedError: MODALITY_MISSING if the sites name their channels differently.
     """
     folders = _largest_first(sites)
-    declared = tuple(dict.fromkeys(channel for folder in folders for channel in folder.channels))
-    offered = [{*folder.channels, *(name for case in folder.cases for name in case.images)} for folder in folders]
+    declared = tuple(dict.fromkeys(channel for table in folders for channel in table.channels))
+    offered = [{*table.channels, *(name for case in table.cases for name in case.images)} for table in folders]
     shared = tuple(channel for channel in declared if all(channel in own for own in offered))
     if grey := tuple(channel for channel in shared if channel not in COLOURS):
         declared = tuple(channel for channel in declared if channel not in COLOURS)  # colour would only show the site
@@ -42,7 +42,7 @@ def common_channels(sites: Mapping[str, CaseTable], *, may_lack: bool) -> tuple[
     if may_lack and folders[0].has_masks and all(lacks_clearly):
         return declared
     if not shared:
-        found = listed((f"{' + '.join(folder.channels)} at {site}" for site, folder in sites.items()), separator="; ")
+        found = listed((f"{' + '.join(table.channels)} at {site}" for site, table in sites.items()), separator="; ")
         remedy = "name the channels alike in each dataset.json"
         raise RefusedError(Reason.MODALITY_MISSING, f"the pool's sites share no channel: {found}", remedy)
     return shared
@@ -57,7 +57,7 @@ def pooled_folder(
         RefusedError: LABEL_CONVENTION if some sites have masks, and others classes.
     """
     folders = _largest_first(sites)
-    if len({folder.has_masks for folder in folders}) > 1:
+    if len({table.has_masks for table in folders}) > 1:
         cause = "some of the pool's sites have masks, and others have classes"
         raise RefusedError(Reason.LABEL_CONVENTION, cause, "name a target, or pool only sites of one kind")
     largest = folders[0]
@@ -75,14 +75,14 @@ def pooled_folder(
         labels={name: largest.labels[own] for own, name in names.items()},
         undrawn=tuple(name for name in names.values() if all(_has(each.undrawn, name) for each in folders)),
         label_values={names[own]: value for own, value in largest.label_values.items() if own in names},
-        overlapping=any(folder.overlapping for folder in folders),
+        overlapping=any(table.overlapping for table in folders),
         notices=_unshared_labels(folders, list(names.values())),
         named_by=_holders(sites, list(names.values())),
         declares_order=largest.declares_order,
-        targets=tuple(dict.fromkeys(target for folder in folders for target in folder.targets)),
+        targets=tuple(dict.fromkeys(target for table in folders for target in table.targets)),
         has_classes=largest.has_classes,
-        findings={target: column for folder in folders for target, column in folder.findings.items()},
-        is_table_chosen=all(folder.is_table_chosen for folder in folders),
+        findings={target: column for table in folders for target, column in table.findings.items()},
+        is_table_chosen=all(table.is_table_chosen for table in folders),
         sources={"cases": f"the folders of {listed(sites)}"},
         may_lack_channels=largest.may_lack_channels,
         origins=origins,
@@ -96,7 +96,7 @@ def _largest_first(sites: Mapping[str, CaseTable]) -> list[CaseTable]:
 
 
 def _format(folders: Sequence[CaseTable]) -> str:
-    formats = list(dict.fromkeys(folder.format for folder in folders))
+    formats = list(dict.fromkeys(table.format for table in folders))
     # One site with BraTS data makes a job learn BraTS's regions.
     brats = [name for name in formats if name.startswith("brats")]
     return (brats or formats)[0] if brats or len(formats) == 1 else POOL_FORMAT
@@ -118,9 +118,9 @@ def _has(names: Sequence[str], label: str) -> bool:
 def _common_labels(folders: Sequence[CaseTable]) -> dict[str, str]:
     """Return the pool's name for each label of the first folder that all others have too, in any spelling."""
     spellings: list[dict[str, set[str]]] = []
-    for folder in folders:
+    for table in folders:
         spellings.append(defaultdict(set))
-        for name in folder.labels:
+        for name in table.labels:
             spellings[-1][label_name(name)].add(name)
     names = {}
     for name in folders[0].labels:
@@ -133,7 +133,7 @@ def _common_labels(folders: Sequence[CaseTable]) -> dict[str, str]:
 
 
 def _unshared_labels(folders: Sequence[CaseTable], common: Sequence[str]) -> tuple[SiteFinding, ...]:
-    declared = (name for folder in folders for name in folder.label_values if name not in folder.named_by)
+    declared = (name for table in folders for name in table.label_values if name not in table.named_by)
     unshared = sorted({name for name in declared if not _has(common, name)})
     if not unshared:
         return ()
@@ -145,7 +145,7 @@ def _unshared_labels(folders: Sequence[CaseTable], common: Sequence[str]) -> tup
 def _holders(sites: Mapping[str, CaseTable], labels: Sequence[str]) -> dict[str, frozenset[str]]:
     """Return `CaseTable.named_by` for the labels that no site declares."""
     return {
-        label: frozenset(pooled_name(site, case) for site, folder in sites.items() for case in folder.named_by[label])
+        label: frozenset(pooled_name(site, case) for site, table in sites.items() for case in table.named_by[label])
         for label in labels
-        if all(label in folder.named_by for folder in sites.values())
+        if all(label in table.named_by for table in sites.values())
     }

@@ -18,37 +18,37 @@ from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
 
 
-def with_names_of_model(folder: CaseTable, channels: Sequence[str], data: Data) -> CaseTable:
+def with_names_of_model(table: CaseTable, channels: Sequence[str], data: Data) -> CaseTable:
     """Return the dataset with the job's names for its only channel and label, and a notice for each match."""
-    return _with_label(_with_channel(folder, channels), data)
+    return _with_label(_with_channel(table, channels), data)
 
 
-def _with_channel(folder: CaseTable, channels: Sequence[str]) -> CaseTable:
-    own = {name for case in folder.cases for name in case.images}.difference(COLOURS)
+def _with_channel(table: CaseTable, channels: Sequence[str]) -> CaseTable:
+    own = {name for case in table.cases for name in case.images}.difference(COLOURS)
     names = _matched(own, channels, UNNAMED_CHANNEL)
     if not names or channels[0] in COLOURS:
-        return folder
+        return table
     return replace(
-        folder,
-        cases=tuple(replace(case, images=_renamed(case.images, names)) for case in folder.cases),
-        test_cases=tuple(replace(case, images=_renamed(case.images, names)) for case in folder.test_cases),
-        channels=tuple(names.get(name, name) for name in folder.channels),
-        notices=(*folder.notices, _notice("channel", channels[0])),
+        table,
+        cases=tuple(replace(case, images=_renamed(case.images, names)) for case in table.cases),
+        test_cases=tuple(replace(case, images=_renamed(case.images, names)) for case in table.test_cases),
+        channels=tuple(names.get(name, name) for name in table.channels),
+        notices=(*table.notices, _notice("channel", channels[0])),
     )
 
 
-def _with_label(folder: CaseTable, data: Data) -> CaseTable:
+def _with_label(table: CaseTable, data: Data) -> CaseTable:
     wanted = sorted({name for labels in (data.regions or {}).values() for name in labels})
-    names = _matched(folder.label_values, wanted, FOREGROUND)
-    has_named_masks = any(case.masks for case in folder.cases)
-    if not names or has_named_masks or folder.undrawn:
-        return folder
+    names = _matched(table.label_values, wanted, FOREGROUND)
+    has_named_masks = any(case.masks for case in table.cases)
+    if not names or has_named_masks or table.undrawn:
+        return table
     return replace(
-        folder,
-        labels=_renamed(folder.labels, names),
-        label_values=_renamed(folder.label_values, names),
-        named_by=_renamed(folder.named_by, names),
-        notices=(*folder.notices, _notice("label", wanted[0])),
+        table,
+        labels=_renamed(table.labels, names),
+        label_values=_renamed(table.label_values, names),
+        named_by=_renamed(table.named_by, names),
+        notices=(*table.notices, _notice("label", wanted[0])),
     )
 
 

@@ -65,14 +65,14 @@ def _case(name: str, found: list[tuple[str, Path]]) -> Case:
     return Case(name, images, volumes.get("seg"))
 
 
-def _with_childrens_labels(folder: CaseTable) -> CaseTable:
+def _with_childrens_labels(table: CaseTable) -> CaseTable:
     """Switch the dataset to the four labels of paediatric BraTS if its cases use them.
 
     Early paediatric releases have the three labels of adults under the same file names, so the masks decide.
     """
-    children = [case for case in folder.cases if re.match(r"brats[-_]ped", case.name, re.IGNORECASE)]
+    children = [case for case in table.cases if re.match(r"brats[-_]ped", case.name, re.IGNORECASE)]
     if not children:
-        return folder
+        return table
     if not _has_four_labels(children):
         notices = finding_about(
             [case.name for case in children],
@@ -80,12 +80,12 @@ def _with_childrens_labels(folder: CaseTable) -> CaseTable:
             "paediatric BraTS cases do not have four labels, and are read like those of adults",
             'State what the values mean under "labels" in a dataset.json.',
         )
-        return replace(folder, notices=notices)
-    if len(children) < len(folder.cases):
+        return replace(table, notices=notices)
+    if len(children) < len(table.cases):
         cause = "paediatric BraTS cases with four labels lie among cases whose values mean something else"
         remedy = 'keep them apart, or relabel them and give "labels" in a dataset.json'
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
-    return replace(folder, labels=_CHILDREN)
+    return replace(table, labels=_CHILDREN)
 
 
 def _has_four_labels(cases: Sequence[Case]) -> bool:

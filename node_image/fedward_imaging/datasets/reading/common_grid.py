@@ -16,19 +16,19 @@ from fedward_imaging.datasets.declarations.scan_descriptions import ScanDescript
 from fedward_imaging.datasets.description import invalid
 
 
-def with_common_grid(folder: CaseTable) -> CaseTable:
+def with_common_grid(table: CaseTable) -> CaseTable:
     """Record in each case the channel onto whose grid its other files are resampled ("resampleTo" in dataset.json).
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if "resampleTo" names no channel of the dataset.
     """
-    channel = folder.description.grid_channel
+    channel = table.description.grid_channel
     if not channel:
-        return folder
-    if channel not in folder.channels:
-        raise invalid('has a "resampleTo" that is not a channel', f"name one of {', '.join(folder.channels)}")
-    folder = replace(folder, cases=tuple(replace(case, grid_channel=channel) for case in folder.cases))
-    return folder.with_source("grid", f"that of {channel}, onto which the other files are resampled")
+        return table
+    if channel not in table.channels:
+        raise invalid('has a "resampleTo" that is not a channel', f"name one of {', '.join(table.channels)}")
+    table = replace(table, cases=tuple(replace(case, grid_channel=channel) for case in table.cases))
+    return table.with_source("grid", f"that of {channel}, onto which the other files are resampled")
 
 
 def scans_with_common_grid(scans: Sequence[Case], descriptions: ScanDescriptions | None = None) -> list[Case]:

@@ -115,28 +115,28 @@ def has_layers(case: Case) -> bool:
     return len(case.masks) > 1 or len({layer for _, layer in _segments(case)}) > 1
 
 
-def check_masks(folder: CaseTable) -> CaseTable:
+def check_masks(table: CaseTable) -> CaseTable:
     """Mark as unusable each case that lacks the mask of a required label, and warn about masks of unknown labels.
 
     Reading a missing mask as empty would teach the model that the organ is background.
     """
-    held = {label_name(name) for case in folder.cases for name in case.masks}
+    held = {label_name(name) for case in table.cases for name in case.masks}
     if not held:
-        return folder
+        return table
     # A label of several values is made up of others, unless it has masks itself.
-    needed = [name for name in folder.label_values if len(folder.labels[name]) == 1 or label_name(name) in held]
-    needed = [name for name in needed if name not in folder.undrawn and not folder.description.missing_is_empty]
-    known = {"background", *map(label_name, folder.labels)}
+    needed = [name for name in table.label_values if len(table.labels[name]) == 1 or label_name(name) in held]
+    needed = [name for name in needed if name not in table.undrawn and not table.description.missing_is_empty]
+    known = {"background", *map(label_name, table.labels)}
     notices = finding_about(
-        [case.name for case in folder.cases if not known.issuperset(map(label_name, case.masks))],
+        [case.name for case in table.cases if not known.issuperset(map(label_name, case.masks))],
         Code.FILES_UNUSED,
         "cases have masks that match none of the dataset's labels",
         'List every structure to segment under "labels" in dataset.json.',
     )
     # A name that few cases have may be a patient's.
-    rare = {name for name, holders in folder.named_by.items() if 2 * len(holders) <= len(folder.cases)}
-    cases = tuple(_require_masks(case, needed, rare) for case in folder.cases)
-    return replace(folder, cases=cases, notices=folder.notices + notices)
+    rare = {name for name, holders in table.named_by.items() if 2 * len(holders) <= len(table.cases)}
+    cases = tuple(_require_masks(case, needed, rare) for case in table.cases)
+    return replace(table, cases=cases, notices=table.notices + notices)
 
 
 def _require_masks(case: Case, needed: list[str], rare: set[str]) -> Case:
@@ -240,12 +240,12 @@ def has_named_segments(case: Case) -> bool:
     return not all(is_default_segment_name(name) for name, _ in _segments(case))
 
 
-def with_named_labels(folder: CaseTable, description: Description) -> CaseTable:
+def with_named_labels(table: CaseTable, description: Description) -> CaseTable:
     """Return the dataset with labels made from the names of its mask files and segments.
 
     The labels are numbered in alphabetical order.
     """
-    drawn = [(case, name) for case in folder.cases for name in (*case.masks, *dict(_segments(case)))]
+    drawn = [(case, name) for case in table.cases for name in (*case.masks, *dict(_segments(case)))]
     holders = defaultdict(set)
     for case, name in drawn:
         holders[label_name(name)].add(case.name)
@@ -262,8 +262,8 @@ def with_named_labels(folder: CaseTable, description: Description) -> CaseTable:
     declared = set(map(label_name, description.undrawn))
     named_by = {name: frozenset(holders[label_name(name)]) for name in labels if label_name(name) not in declared}
     named = set().union(*holders.values())
-    cases = tuple(case if case.name in named or len(labels) < 2 else _without_numbers(case) for case in folder.cases)
-    return replace(folder, cases=cases, labels=labels, named_by=named_by)
+    cases = tuple(case if case.name in named or len(labels) < 2 else _without_numbers(case) for case in table.cases)
+    return replace(table, cases=cases, labels=labels, named_by=named_by)
 
 
 def _without_numbers(case: Case) -> Case:

@@ -36,7 +36,7 @@ def shared_lots(patients: Sequence[str], declared: Sequence[Split], groups: Iter
     return lots
 
 
-def copies_of_held_out(folder: CaseTable, splits: Sequence[Split], groups: Iterable[set[int]]) -> set[int]:
+def copies_of_held_out(table: CaseTable, splits: Sequence[Split], groups: Iterable[set[int]]) -> set[int]:
     """Return the positions of the cases to leave out, because they would make a near-duplicate's score too high.
 
     The scored case stays, so that a published test set remains whole. None is left out if a split would become empty,
@@ -45,13 +45,13 @@ def copies_of_held_out(folder: CaseTable, splits: Sequence[Split], groups: Itera
     kept = list(splits)
     for group in groups:
         # A declared test case must stay fit for a test, even if this job has none.
-        scored = {Split.TEST if folder.cases[position].split == Split.TEST else splits[position] for position in group}
+        scored = {Split.TEST if table.cases[position].split == Split.TEST else splits[position] for position in group}
         for position in group:
             if any(inflates_score(splits[position], split) for split in scored):
                 kept[position] = Split.UNUSED
 
     def classes_in_training(of_cases: Sequence[Split]) -> set[tuple[str, str]]:
-        pairs = zip(folder.cases, of_cases, strict=True)
+        pairs = zip(table.cases, of_cases, strict=True)
         return {each for case, split in pairs if split == Split.TRAINING for each in case.classes.items()}
 
     empties_split = any(split in splits and split not in kept for split in USED_SPLITS)

@@ -65,14 +65,14 @@ def _content_of(checked: Checked[Any]) -> str:
     return hashlib.sha256(ascii(facts).encode()).hexdigest()
 
 
-def opt_out_notices(folder: CaseTable, data: Data, matches: Matches) -> list[SiteFinding]:
+def opt_out_notices(table: CaseTable, data: Data, matches: Matches) -> list[SiteFinding]:
     """Return warnings about opt-out lines that do not name exactly one patient.
 
     Each warning lists the cases that are left out until the lines are corrected.
     """
     notices = []
     for each in matches.objections():
-        pairs = zip(folder.cases, case_patients(folder, data), strict=True)
+        pairs = zip(table.cases, case_patients(table, data), strict=True)
         held = tuple(case.name for case, patient in pairs if patient in each.held)
         code = Code.OPT_OUT_UNKNOWN if each.doubt is Doubt.NOBODY else Code.OPT_OUT_UNCLEAR
         notices.append(SiteFinding.of(code, len(each.lines), each.message, each.remedy, held))

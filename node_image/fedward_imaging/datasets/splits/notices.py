@@ -22,34 +22,34 @@ from fedward_protocol.plan import Data
 from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 
 
-def notices_of(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> list[SiteFinding]:
+def notices_of(table: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> list[SiteFinding]:
     """Return the warnings about a dataset whose cases have been checked. A code can occur more than once."""
     usable = [each for each in checked if each.is_usable]
-    notices = list(folder.notices)
+    notices = list(table.notices)
     if data.fold:
-        notices = _for_cross_validation(notices, folder)
-    notices += reading_notices(folder, checked)
-    notices += _copy_notices(folder, checked, data)
-    notices += set_aside_notices(folder)
-    distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
-    notices += patient_notices(folder, distinct, data)
+        notices = _for_cross_validation(notices, table)
+    notices += reading_notices(table, checked)
+    notices += _copy_notices(table, checked, data)
+    notices += set_aside_notices(table)
+    distinct = [each.case for each in checked if each.copy_of is None and not table.is_unclassified(each.case)]
+    notices += patient_notices(table, distinct, data)
     if usable:
-        notices += _split_notices(folder, checked, data)
+        notices += _split_notices(table, checked, data)
     return notices
 
 
-def with_fault_as_notice(folder: CaseTable) -> CaseTable:
+def with_fault_as_notice(table: CaseTable) -> CaseTable:
     """Turn the fault of a dataset's split into a warning, for a job whose split is already fixed."""
-    if not folder.split_fault:
-        return folder
-    cause, remedy = folder.split_fault.cause, folder.split_fault.remedy
+    if not table.split_fault:
+        return table
+    cause, remedy = table.split_fault.cause, table.split_fault.remedy
     notice = SiteFinding.of(
         Code.SPLIT_NOT_APPLIED, 1, f"the job keeps its split, but {cause}", f"For a new job, {remedy}."
     )
-    return replace(folder, split_fault=None, notices=(*folder.notices, notice))
+    return replace(table, split_fault=None, notices=(*table.notices, notice))
 
 
-def _for_cross_validation(notices: Sequence[SiteFinding], folder: CaseTable) -> list[SiteFinding]:
+def _for_cross_validation(notices: Sequence[SiteFinding], table: CaseTable) -> list[SiteFinding]:
     """Return a dataset's warnings for a job with `data.fold`, which never tests the cases that a dataset holds out.
 
     Advice to choose one of the dataset's own folds would take the patients of that fold out of the test.
@@ -61,7 +61,7 @@ def _for_cross_validation(notices: Sequence[SiteFinding], folder: CaseTable) -> 
             has_own_folds = True
         else:
             kept.append(notice)
-    held_out = [case.name for case in folder.cases if case.is_labelled and case.split in HELD_OUT_SPLITS]
+    held_out = [case.name for case in table.cases if case.is_labelled and case.split in HELD_OUT_SPLITS]
     ignoring = setting("splitFrom", NO_SPLIT[0])
     if has_own_folds:
         message = "the dataset's own folds are not used, because a cross-validation draws its folds itself"
@@ -70,23 +70,23 @@ def _for_cross_validation(notices: Sequence[SiteFinding], folder: CaseTable) -> 
             # That line would also release a test set that must stay untouched.
             remedy += f" To accept this, add {ignoring} to dataset.json."
         kept.append(SiteFinding.of(Code.SPLIT_NOT_APPLIED, 1, message, remedy))
-    if has_own_folds or any(case.split == Split.VALIDATION for case in folder.cases):
+    if has_own_folds or any(case.split == Split.VALIDATION for case in table.cases):
         message = "the dataset's own split holds out cases, which no fold tests"
         remedy = f"If every patient may be trained on and tested in turn, add {ignoring} to dataset.json."
         kept += finding_about(held_out, Code.CASES_LEFT_OUT, message, remedy)
     return kept
 
 
-def reading_notices(folder: CaseTable, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
+def reading_notices(table: CaseTable, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
     """Return the warnings that reading single cases of a dataset has given."""
     usable = [each for each in checked if each.is_usable]
     notices: list[SiteFinding] = []
     for code, (message, remedy) in FINDINGS.items():
-        if code != Code.SEGMENTS_ABSENT or not folder.description.missing_is_empty:
+        if code != Code.SEGMENTS_ABSENT or not table.description.missing_is_empty:
             notices += finding_about(
                 [each.case.name for each in usable if code in each.findings], code, message, remedy
             )
-    undrawn = frozenset().union(*(folder.labels[name] for name in folder.undrawn))
+    undrawn = frozenset().union(*(table.labels[name] for name in table.undrawn))
     notices += finding_about(
         [each.case.name for each in usable if each.values and each.values & undrawn],
         Code.UNDRAWN_LABEL_PRESENT,
@@ -109,12 +109,12 @@ def _stray_notices(usable: Sequence[Checked[Any]]) -> tuple[SiteFinding, ...]:
     )
 
 
-def _copy_notices(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
+def _copy_notices(table: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
     # A study of lesions has a copy of the scan for each lesion, which only the masks tell apart.
     of_lesions = (
         "If each represents a different lesion in the scan, keep them, and classify with --target and --lesion."
     )
-    reads_masks = folder.has_masks or bool(data.lesion)
+    reads_masks = table.has_masks or bool(data.lesion)
     copies = finding_about(
         [each.case.name for each in checked if each.copy_of is not None],
         Code.CASES_REPEATED,
@@ -151,9 +151,9 @@ def _of_one_lesion(cases: Sequence[Checked[Any]]) -> set[str]:
     return names
 
 
-def _split_notices(folder: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
-    splits = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
-    placed = zip(checked, splits, declared_splits(folder, data), strict=True)
+def _split_notices(table: CaseTable, checked: Sequence[Checked[Any]], data: Data) -> tuple[SiteFinding, ...]:
+    splits = split_cases(table, checked, data, seed=0)  # neither warning depends on the seed
+    placed = zip(checked, splits, declared_splits(table, data), strict=True)
     notices = finding_about(
         [
             each.case.name
@@ -163,7 +163,7 @@ def _split_notices(folder: CaseTable, checked: Sequence[Checked[Any]], data: Dat
         Code.CASES_LEFT_OUT,
         "cases are not used: the dataset's split leaves them out, or holds out their patient",
         "If they are test cases, list them as such. Otherwise correct the split.",
-        f"listed, but not in the folder: {folder.absent_names[0]}" if folder.absent_names else "",
+        f"listed, but not in the folder: {table.absent_names[0]}" if table.absent_names else "",
     )
     if data.validation_fraction and Split.VALIDATION not in splits:
         message = "no usable case is held out, so this site cannot evaluate the model"

@@ -25,9 +25,9 @@ _ROBOFLOW = r"^(.+?)(?i:_(?:jpe?g|png|bmp|tiff?))*\.rf\.[0-9A-Za-z]{16,}"
 """Roboflow names each augmented copy of NAME.jpg like NAME_jpg.rf.HASH."""
 
 
-def case_patients(folder: CaseTable, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
+def case_patients(table: CaseTable, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
     """Return each case's patient, as the split uses it. With `checked`, cases with equal images are one patient's."""
-    patients = group_cases(folder.cases, data.patient_pattern)
+    patients = group_cases(table.cases, data.patient_pattern)
     return merge_patients(patients, [joining_digest(case, data) for case in checked]) if checked else patients
 
 
@@ -61,34 +61,34 @@ def _group(cases: Sequence[Case], matched: Sequence[str | None], defaults: Seque
     return patients
 
 
-def has_declared_patient(case: Case, folder: CaseTable, data: Data) -> bool:
+def has_declared_patient(case: Case, table: CaseTable, data: Data) -> bool:
     """Return whether it is known which other cases of the dataset belong to the patient of `case`."""
-    if origin := folder.origins.get(case.name):
-        folder, case = origin.folder, origin.case
-    return folder.has_distinct_patients or _is_named(case, data.patient_pattern)
+    if origin := table.origins.get(case.name):
+        table, case = origin.table, origin.case
+    return table.has_distinct_patients or _is_named(case, data.patient_pattern)
 
 
 def _is_named(case: Case, pattern: str | None) -> bool:
     return bool(case.patient or _match(_BRATS_OR_BIDS, case.name) or (pattern and match_given(pattern, case.name)))
 
 
-def patient_sources(folder: CaseTable, data: Data) -> list[str]:
+def patient_sources(table: CaseTable, data: Data) -> list[str]:
     """Return the names of the sources, such as dataset.json, that declare a dataset's patients; [] if none does."""
-    sources = [folder.sources["patients"]] if "patients" in folder.sources else []
-    if data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in folder.cases):
+    sources = [table.sources["patients"]] if "patients" in table.sources else []
+    if data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in table.cases):
         sources.append("data.patientPattern")
-    if any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
+    if any(_match(_BRATS_OR_BIDS, case.name) for case in table.cases):
         sources.append("the BraTS or BIDS names")
     return sources
 
 
-def describe_patients(folder: CaseTable, data: Data) -> str:
+def describe_patients(table: CaseTable, data: Data) -> str:
     """Return in words where a dataset's patients come from, such as dataset.json or a table.
 
     Roboflow's file names keep an image's augmented copies together, but do not count as declared patients.
     """
-    sources = patient_sources(folder, data)
-    if any(not case.patient and _match(_ROBOFLOW, case.name) for case in folder.cases):
+    sources = patient_sources(table, data)
+    if any(not case.patient and _match(_ROBOFLOW, case.name) for case in table.cases):
         sources.append("Roboflow's names, so each original image counts as one patient")
     return f"from {' and '.join(sources)}" if sources else "not declared, so each case counts as one patient"
 
@@ -106,27 +106,27 @@ def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[
     ]
 
 
-def check_patients_are_known(folder: CaseTable, data: Data, cases: Sequence[Case]) -> None:
+def check_patients_are_known(table: CaseTable, data: Data, cases: Sequence[Case]) -> None:
     """Refuse to draw the split of `cases` while a declaration of their patients is damaged, or misses some of them.
 
     Raises:
         RefusedError: MALFORMED. The error names a case only at the site.
     """
-    missed = [case.name for case in cases if not has_declared_patient(case, folder, data)]
+    missed = [case.name for case in cases if not has_declared_patient(case, table, data)]
     if not missed:
         return
     distinct = f"or add {setting('oneCasePerPatient', True)} to {DESCRIPTION} if each is another person's"
-    for notice in folder.notices:
+    for notice in table.notices:
         if notice.code == Code.PATIENT_UNKNOWN and notice.is_about_unread_file:
             remedy = f"repair that table, {distinct}"
             explanation = f"{notice.message}. {notice.remedy} {notice.hint}".rstrip(". ")
             raise ExplainedError(Reason.MALFORMED, notice.message, explanation, remedy, distinct)
-    description = folder.description
+    description = table.description
     # A map that only joins cases lists the people with several scans, and so leaves out the others on purpose.
     lists_everyone = 1 in Counter(description.patients.values()).values()
     if lists_everyone or description.patient_pattern:
         source = f'"{"patientPattern" if description.patient_pattern else "patients"}" in {DESCRIPTION}'
-    elif data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in folder.cases):
+    elif data.patient_pattern and any(match_given(data.patient_pattern, case.name) for case in table.cases):
         source = "data.patientPattern"
     else:
         return
@@ -135,12 +135,12 @@ def check_patients_are_known(folder: CaseTable, data: Data, cases: Sequence[Case
     raise ExplainedError(Reason.MALFORMED, cause, f"{cause} ({listed(missed, 3)})", remedy)
 
 
-def patient_notices(folder: CaseTable, cases: Sequence[Case], data: Data) -> tuple[SiteFinding, ...]:
+def patient_notices(table: CaseTable, cases: Sequence[Case], data: Data) -> tuple[SiteFinding, ...]:
     """Warn about the `cases` without a patient, where others have one or the job has a pattern."""
     if not (data.patient_pattern or any(case.patient for case in cases)):
         return ()
     return finding_about(
-        [case.name for case in cases if not has_declared_patient(case, folder, data)],
+        [case.name for case in cases if not has_declared_patient(case, table, data)],
         Code.PATIENT_UNKNOWN,
         "some cases have no declared patient, so each counts as a separate one",
         'Declare their patients, or set "oneCasePerPatient" in dataset.json. See docs/how-to/data.md#patients.',

@@ -23,24 +23,24 @@ _MIN_LETTERS = 3
 _SIMILAR = 0.75
 
 
-def set_aside(folder: CaseTable) -> frozenset[str]:
+def set_aside(table: CaseTable) -> frozenset[str]:
     """Return the names of the cases that their table leaves out, or that "setAside" in dataset.json means."""
-    of_table = frozenset(case.name for case in folder.cases if case.exclusion is Exclusion.SET_ASIDE)
-    return of_table.union(*(names for _, names in _entries(folder)))
+    of_table = frozenset(case.name for case in table.cases if case.exclusion is Exclusion.SET_ASIDE)
+    return of_table.union(*(names for _, names in _entries(table)))
 
 
-def has_set_aside(folder: CaseTable) -> bool:
+def has_set_aside(table: CaseTable) -> bool:
     """Return whether dataset.json sets any case aside, even one that has been deleted since."""
-    return bool(folder.description.set_aside) or any(case.exclusion is Exclusion.SET_ASIDE for case in folder.cases)
+    return bool(table.description.set_aside) or any(case.exclusion is Exclusion.SET_ASIDE for case in table.cases)
 
 
-def with_misspelt_entries(folder: CaseTable) -> CaseTable:
+def with_misspelt_entries(table: CaseTable) -> CaseTable:
     """Record it as the fault of the split if an entry of "setAside" nearly names a case, which would then be used."""
-    unknown = _unknown_entries(folder)
-    if not unknown or folder.split_fault:
-        return folder
+    unknown = _unknown_entries(table)
+    if not unknown or table.split_fault:
+        return table
     words = defaultdict(set)
-    for case in folder.cases:
+    for case in table.cases:
         words[_numbers(case.name)].add(_letters(case.name))
     in_use = set().union(*words.values())
     misspelt = []
@@ -52,15 +52,15 @@ def with_misspelt_entries(folder: CaseTable) -> CaseTable:
         if is_odd and difflib.get_close_matches(letters, words[_numbers(name)], n=1, cutoff=_SIMILAR):
             misspelt.append(str(position))
     if not misspelt:
-        return folder
+        return table
     cause = f'entries of "setAside" in dataset.json only nearly name a case: number {listed(misspelt)}'
     remedy = "spell them as the case or its file, or remove the entry of a deleted case"
-    return replace(folder, split_fault=RefusedError(Reason.MALFORMED, cause, remedy))
+    return replace(table, split_fault=RefusedError(Reason.MALFORMED, cause, remedy))
 
 
-def set_aside_notices(folder: CaseTable) -> list[SiteFinding]:
+def set_aside_notices(table: CaseTable) -> list[SiteFinding]:
     """Return a warning if entries of "setAside" in dataset.json, the list of cases to leave out, match no case."""
-    positions = list(map(str, _unknown_entries(folder)))
+    positions = list(map(str, _unknown_entries(table)))
     if not positions:
         return []
     message = f'entries of "setAside" in dataset.json name no case, and have no effect: number {", ".join(positions)}'
@@ -68,21 +68,21 @@ def set_aside_notices(folder: CaseTable) -> list[SiteFinding]:
     return [SiteFinding.of(Code.SET_ASIDE_UNKNOWN, len(positions), message, remedy)]
 
 
-def _entries(folder: CaseTable) -> list[tuple[str, set[str]]]:
+def _entries(table: CaseTable) -> list[tuple[str, set[str]]]:
     """Return each entry with the names of its cases."""
-    entries = _listed(folder)
+    entries = _listed(table)
     if not entries:
         return []
     by_name = defaultdict(set)
-    for case in folder.cases:
+    for case in table.cases:
         by_name[case.name].add(case.name)
         by_name[case.checked_name or case.name].add(case.name)
-    finder = CaseFinder(folder.root, folder.cases, ())
-    return [(entry, by_name.get(entry) or {folder.cases[at].name for at in finder.find(entry)}) for entry in entries]
+    finder = CaseFinder(table.root, table.cases, ())
+    return [(entry, by_name.get(entry) or {table.cases[at].name for at in finder.find(entry)}) for entry in entries]
 
 
-def _unknown_entries(folder: CaseTable) -> dict[int, str]:
-    return {position: entry for position, (entry, names) in enumerate(_entries(folder), start=1) if not names}
+def _unknown_entries(table: CaseTable) -> dict[int, str]:
+    return {position: entry for position, (entry, names) in enumerate(_entries(table), start=1) if not names}
 
 
 def _numbers(name: str) -> tuple[str, ...]:
@@ -93,5 +93,5 @@ def _letters(name: str) -> str:
     return re.sub(r"[\W\d_]", "", caseless(name))
 
 
-def _listed(folder: CaseTable) -> tuple[str, ...]:
-    return folder.description.set_aside
+def _listed(table: CaseTable) -> tuple[str, ...]:
+    return table.description.set_aside

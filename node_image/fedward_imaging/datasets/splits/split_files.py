@@ -17,21 +17,21 @@ from fedward_imaging.io.formats import ending_of
 from fedward_protocol.splits import Split
 
 
-def with_test_scans(folder: CaseTable, description: Description) -> CaseTable:
+def with_test_scans(table: CaseTable, description: Description) -> CaseTable:
     """Add the test scans without labels that dataset.json lists, so that their patients are not trained on."""
-    if folder.format in LISTED_FORMATS:
-        return folder
+    if table.format in LISTED_FORMATS:
+        return table
     document = description.document
     for key in (Split.TRAINING, *VALIDATION_KEYS, *TEST_KEYS):
         if not isinstance(document.get(key) or [], list):
             raise invalid(f'must give "{key}" as a list of cases', "correct or remove it")
     paths = [description.folder / _first_text(entry) for key in TEST_KEYS for entry in document.get(key) or []]
     paths = [path for path in paths if ending_of(path.name) and os.path.lexists(path)]
-    used = {_file_key(path) for case in folder.cases for path in case.files} if paths else set()
-    known = CaseNames(case.name for case in folder.cases)
-    scans = [_scan_name(path, folder.channels) for path in paths if _file_key(path) not in used]
+    used = {_file_key(path) for case in table.cases for path in case.files} if paths else set()
+    known = CaseNames(case.name for case in table.cases)
+    scans = [_scan_name(path, table.channels) for path in paths if _file_key(path) not in used]
     names = [name for name in scans if known.resolve(name) not in known.names]
-    return replace(folder, test_cases=(*folder.test_cases, *(Case(name, {}, None) for name in names)))
+    return replace(table, test_cases=(*table.test_cases, *(Case(name, {}, None) for name in names)))
 
 
 def _scan_name(path: Path, channels: Sequence[str]) -> str:

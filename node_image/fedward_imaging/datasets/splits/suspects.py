@@ -47,19 +47,19 @@ class Suspects:
     are_likely: bool = True
 
 
-def find_suspects(folder: CaseTable, data: Data, *, may_use_classes: bool) -> list[Suspects]:
+def find_suspects(table: CaseTable, data: Data, *, may_use_classes: bool) -> list[Suspects]:
     """Return the suspected patients, by the names of cases and folders, by unused columns and by similar IDs.
 
     A private job must not use the classes, because one patient's class would then decide whether others train.
     """
-    patients = group_cases(folder.cases, data.patient_pattern)
-    found = [_of_spellings(patients)] if data.patient_pattern or any(case.patient for case in folder.cases) else []
-    if not folder.has_distinct_patients:
-        categories = _categories(folder, may_use_classes=may_use_classes)
-        guesses = [*_of_suspicions(folder, data, may_use_classes=may_use_classes), *_of_names(folder, data)]
+    patients = group_cases(table.cases, data.patient_pattern)
+    found = [_of_spellings(patients)] if data.patient_pattern or any(case.patient for case in table.cases) else []
+    if not table.has_distinct_patients:
+        categories = _categories(table, may_use_classes=may_use_classes)
+        guesses = [*_of_suspicions(table, data, may_use_classes=may_use_classes), *_of_names(table, data)]
         guesses = [each for each in guesses if not _follow(each.groups, categories)]
-        if not (folder.has_masks or may_use_classes):
-            guesses = [replace(each, are_likely=False) if _may_be_classes(folder, each) else each for each in guesses]
+        if not (table.has_masks or may_use_classes):
+            guesses = [replace(each, are_likely=False) if _may_be_classes(table, each) else each for each in guesses]
         found += guesses
 
     suspects = []
@@ -73,7 +73,7 @@ def find_suspects(folder: CaseTable, data: Data, *, may_use_classes: bool) -> li
     return suspects
 
 
-def suspect_notices(folder: CaseTable, suspects: Sequence[Suspects], splits: Sequence[Split]) -> list[SiteFinding]:
+def suspect_notices(table: CaseTable, suspects: Sequence[Suspects], splits: Sequence[Split]) -> list[SiteFinding]:
     """Return a note about the suspects who share a split, or a warning if `splits` divides some of them."""
     notices: list[SiteFinding] = []
     for each in suspects:
@@ -85,7 +85,7 @@ def suspect_notices(folder: CaseTable, suspects: Sequence[Suspects], splits: Seq
         else:
             outcome = "so they share a split, but count as different patients"
         message = f"cases may be from the same patient, judging by {each.sign}, {outcome}"
-        names = sorted(folder.cases[position].name for group in divided or groups for position in group)
+        names = sorted(table.cases[position].name for group in divided or groups for position in group)
         for notice in finding_about(names, Code.SAME_PATIENT_SUSPECTED, message, each.remedy, each.setting):
             notices.append(notice if divided else notice.changed(severity="note"))
     return notices
@@ -108,31 +108,31 @@ def _of_spellings(patients: Sequence[str]) -> Suspects:
     return Suspects(groups, "IDs that differ only in leading zeros, separators or accents", remedy)
 
 
-def _of_suspicions(folder: CaseTable, data: Data, *, may_use_classes: bool) -> Iterator[Suspects]:
-    for suspicion in folder.suspicions:
+def _of_suspicions(table: CaseTable, data: Data, *, may_use_classes: bool) -> Iterator[Suspects]:
+    for suspicion in table.suspicions:
         if suspicion.rests_on_classes and not may_use_classes:
             continue
         names = {}
-        for position, case in enumerate(folder.cases):
-            is_named_by_job = not case.patient and has_declared_patient(case, folder, data)
+        for position, case in enumerate(table.cases):
+            is_named_by_job = not case.patient and has_declared_patient(case, table, data)
             if case.images and not is_named_by_job:
                 names[position] = suspicion.patients.get(case.image_files[0], "")
         groups = _grouped((position, name) for position, name in names.items() if not is_category(name))
         yield Suspects(groups, suspicion.sign, suspicion.remedy, suspicion.setting)
 
 
-def _of_names(folder: CaseTable, data: Data) -> Iterator[Suspects]:
-    of_classes = _counting_classes(folder.cases)
+def _of_names(table: CaseTable, data: Data) -> Iterator[Suspects]:
+    of_classes = _counting_classes(table.cases)
     positions = defaultdict(set)
-    for position, case in enumerate(folder.cases):
-        if case.images and case.name not in of_classes and not has_declared_patient(case, folder, data):
+    for position, case in enumerate(table.cases):
+        if case.images and case.name not in of_classes and not has_declared_patient(case, table, data):
             positions[original_name(case.name)].add(position)
     likely, doubtful = suspected_visits(sorted(positions))
     for named, are_likely in ((likely, True), (doubtful, False)):
         groups = [{position for name in group for position in positions[name]} for group in named]
         suspects = Suspects(groups, "their names", _DECLARE, are_likely=are_likely)
-        names = [folder.cases[position].name for group in groups for position in group]
-        if fitting := pattern_of_visits([case.name for case in folder.cases], names):
+        names = [table.cases[position].name for group in groups for position in group]
+        if fitting := pattern_of_visits([case.name for case in table.cases], names):
             expression, meaning = fitting
             remedy = f'Set "oneCasePerPatient" in dataset.json if all differ. If the patient is {meaning}, add:'
             suspects = replace(suspects, remedy=remedy, setting=setting("patientPattern", expression))
@@ -173,11 +173,11 @@ def _categories(folder: CaseTable, *, may_use_classes: bool) -> set[frozenset[in
     return set(map(frozenset, _grouped(keys)))
 
 
-def _may_be_classes(folder: CaseTable, suspects: Suspects) -> bool:
+def _may_be_classes(table: CaseTable, suspects: Suspects) -> bool:
     """Return whether groups are so few and large that they may be classes, which a private job must not look up."""
     if not 0 < len(suspects.groups) <= _MAX_CLASSES or median(map(len, suspects.groups)) < _MIN_CLASS_SIZE:
         return False
-    return not are_named_patients([folder.cases[position].name for group in suspects.groups for position in group])
+    return not are_named_patients([table.cases[position].name for group in suspects.groups for position in group])
 
 
 def _follow(groups: Sequence[set[int]], categories: set[frozenset[int]]) -> bool:

@@ -21,30 +21,30 @@ _OF_HOSPITAL = Data(dataset="checked")
 """Settings without a pattern of patients, because a researcher's pattern cannot vouch for a hospital's opt-outs."""
 
 
-def without_known_patient(folder: CaseTable, *, has_opt_outs: bool) -> frozenset[str]:
+def without_known_patient(table: CaseTable, *, has_opt_outs: bool) -> frozenset[str]:
     """Return the names of the cases that are left out, because the dataset names only the patients of others.
 
     Args:
-        folder: The dataset.
+        table: The dataset.
         has_opt_outs: The hospital lists opt-outs, even if they fit no case.
     """
-    if not (has_opt_outs or (folder.ignores_labels and _holds_out_cases(folder))):
+    if not (has_opt_outs or (table.ignores_labels and _holds_out_cases(table))):
         return frozenset()
-    unknown = frozenset(case.name for case in folder.cases if not _has_patient(case, folder))
-    if len(unknown) == len(folder.cases):
+    unknown = frozenset(case.name for case in table.cases if not _has_patient(case, table))
+    if len(unknown) == len(table.cases):
         # The hospital declares no patients, so its lists name scans.
         return frozenset()
     return unknown
 
 
-def _holds_out_cases(folder: CaseTable) -> bool:
-    has_tests = bool(folder.test_cases) or any(case.split == Split.TEST for case in folder.cases)
-    return has_tests or has_set_aside(folder) or Unused.EXCLUDED in folder.unused.values()
+def _holds_out_cases(table: CaseTable) -> bool:
+    has_tests = bool(table.test_cases) or any(case.split == Split.TEST for case in table.cases)
+    return has_tests or has_set_aside(table) or Unused.EXCLUDED in table.unused.values()
 
 
-def _has_patient(case: Case, folder: CaseTable) -> bool:
+def _has_patient(case: Case, table: CaseTable) -> bool:
     # A table that only joins patients leaves a patient with one scan under the name of that scan.
-    return bool(case.table_patient) or has_declared_patient(case, folder, _OF_HOSPITAL)
+    return bool(case.table_patient) or has_declared_patient(case, table, _OF_HOSPITAL)
 
 
 def with_left_out_notice(notices: Sequence[SiteFinding], left_out: Sequence[str]) -> list[SiteFinding]:

@@ -170,11 +170,11 @@ def _count_unused(group: FileGroup) -> str:
     return f"{group.count} file{ending} {group.why}"
 
 
-def _account_of_pool(folder: CaseTable) -> Account:
-    counts = Counter(_uses_of(folder.cases).values())
+def _account_of_pool(table: CaseTable) -> Account:
+    counts = Counter(_uses_of(table.cases).values())
     groups = [FileGroup(role, "", counts[role], "in the sites' folders", ()) for role in Role if counts[role]]
     groups.append(FileGroup(Role.DECLARATION, "", 1, POOL_FILE, (POOL_FILE,)))
-    sources = {"cases": f"from {folder.sources['cases']}", "patients": "as at each site", "split": "as at each site"}
+    sources = {"cases": f"from {table.sources['cases']}", "patients": "as at each site", "split": "as at each site"}
     return Account(tuple(groups), sources)
 
 
@@ -193,28 +193,28 @@ def _example(root: Path, case: Case | None) -> dict[str, str]:
     return {part: text for part, text in parts.items() if text}
 
 
-def _paths(folder: CaseTable) -> dict[str, Any]:
+def _paths(table: CaseTable) -> dict[str, Any]:
     """Return the dataset.json fields, such as "scanPath", that would locate this dataset's files.
 
     A standard layout needs none.
     """
-    if folder.has_masks and folder.format != PAIRS_FORMAT:
+    if table.has_masks and table.format != PAIRS_FORMAT:
         return {}
-    description = folder.description
-    if folder.case_tables:
-        return {"caseTable": [relative_path(description.folder, path) for path in folder.case_tables]}
+    description = table.description
+    if table.case_tables:
+        return {"caseTable": [relative_path(description.folder, path) for path in table.case_tables]}
     if description.scan_paths:
         return {key: description.document[key] for key in ("scanPath", "maskPath") if key in description.document}
-    if folder.has_masks:
-        cases = [case for case in folder.cases if case.label or case.masks]
-    elif folder.table:
-        cases = [replace(case, classes={}) for case in folder.cases if case.images]
+    if table.has_masks:
+        cases = [case for case in table.cases if case.label or case.masks]
+    elif table.table:
+        cases = [replace(case, classes={}) for case in table.cases if case.images]
     else:
-        cases = [replace(case, classes={CLASS: name}) for case in folder.cases for name in case.classes.values()]
-    fields = checked_patterns(folder.snapshot, cases)
-    healthy = {case.image_files for case in folder.cases if case.is_blank}
+        cases = [replace(case, classes={CLASS: name}) for case in table.cases for name in case.classes.values()]
+    fields = checked_patterns(table.snapshot, cases)
+    healthy = {case.image_files for case in table.cases if case.is_blank}
     if fields and healthy:
-        described = described_cases(folder.snapshot, parse_description(description.folder, fields))
+        described = described_cases(table.snapshot, parse_description(description.folder, fields))
         if healthy - {case.image_files for case in described.cases}:
             # Whoever copied these patterns would lose the healthy scans that lie elsewhere.
             return {}

@@ -68,7 +68,7 @@ def case_file_of(checked: CheckedDataset[Any]) -> CaseFile:
         RefusedError: as `write_cases`.
     """
     dataset = checked.dataset
-    table = dataset.folder
+    table = dataset.table
     cases = []
     left_out = {}
     for found, row, placed in zip(table.cases, dataset.declared(), checked.cases, strict=True):

@@ -41,7 +41,7 @@ def count_files(root: Path) -> Inspection:
 def _count_cases(root: Path, layout: str) -> Inspection:
     dataset = open_dataset(root, Selection.for_check(layout=layout))
     if all(each.exclusion for each in dataset.declared()):
-        return _without_reading(0, dataset.folder.snapshot.unopened)
+        return _without_reading(0, dataset.table.snapshot.unopened)
     return dataset.check(case_reader(dataset.channels)).counts()
 
 

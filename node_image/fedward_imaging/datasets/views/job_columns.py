@@ -83,8 +83,8 @@ def column_of_cases(listed: Sequence[Listed[Any]], data: Data, column: str) -> d
     values = {}
     for member in listed:
         # The cases of a pool have other names at the sites whose tables describe them.
-        home = member.folder.home_of(member.case)
-        name = member.folder.origins[member.case.name].case.name if member.folder.origins else member.case.name
+        home = member.table.home_of(member.case)
+        name = member.table.origins[member.case.name].case.name if member.table.origins else member.case.name
         if home.root not in by_root:
             check_allowed({column: ()}, {}, home.description)
             by_root[home.root], notices = read_column(home, data, column)

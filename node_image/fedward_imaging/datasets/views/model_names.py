@@ -62,8 +62,8 @@ def compare_with_model(root: Path, plan: Plan) -> list[Mismatch]:
     except RefusedError as refused:
         return list(_unopened(root, refused, plan.data))
     found = list(_channels(dataset))
-    if dataset.folder.has_masks:
-        found += _labels(dataset.folder, plan.data)
+    if dataset.table.has_masks:
+        found += _labels(dataset.table, plan.data)
     for target, classes in wanted.items():
         found += _classes(dataset, target, classes)
     return found
@@ -91,20 +91,20 @@ def _channels(dataset: Dataset) -> Iterator[Mismatch]:
     try:
         dataset.check_channels()
     except RefusedError as refused:
-        own = dataset.folder.channels
+        own = dataset.table.channels
         missing = [name for name in dataset.channels if name not in own]
         spare = [name for name in own if name not in dataset.channels]
         advice = [f"The model's channels are {_names(dataset.channels)}. The dataset's are {_names(own)}."]
         if len(spare) < len(missing):
             advice.append("The model needs all of its channels, so add the missing scans.")
         if spare:
-            advice += _renaming_channels(dataset.folder, _renamed(spare, missing))
+            advice += _renaming_channels(dataset.table, _renamed(spare, missing))
         yield Mismatch(refused.reason, f"the dataset lacks the model's channel {_names(missing)}", advice)
 
 
-def _renaming_channels(folder: CaseTable, names: dict[str, str]) -> Iterator[str]:
-    description = folder.description
-    files = [path.relative_to(path.parent.parent) for path in folder.cases[0].image_files]
+def _renaming_channels(table: CaseTable, names: dict[str, str]) -> Iterator[str]:
+    description = table.description
+    files = [path.relative_to(path.parent.parent) for path in table.cases[0].image_files]
     are_in_paths = len(files) > 1 and any(mentions(Path(), path, name) for path in files for name in names)
     if not description.channels or are_in_paths:
         changes = ", ".join(f"{old} to {new}" for old, new in names.items())
@@ -115,38 +115,38 @@ def _renaming_channels(folder: CaseTable, names: dict[str, str]) -> Iterator[str
     yield "  " + setting(key, {number: names.get(name, name) for number, name in description.channels.items()})
 
 
-def _labels(folder: CaseTable, data: Data) -> Iterator[Mismatch]:
+def _labels(table: CaseTable, data: Data) -> Iterator[Mismatch]:
     try:
-        check_labels(folder, data)
+        check_labels(table, data)
     except RefusedError as refused:
         # A model without regions segments those of BraTS, and its whole tumour consists of all their labels.
         _, *of_brats = BRATS_REGIONS["wt"]
         wanted = sorted({name for names in (data.regions or {}).values() for name in names}) or of_brats
-        own = list(folder.label_values)
-        missing = [name for name in wanted if label_name(name) not in map(label_name, folder.labels)]
+        own = list(table.label_values)
+        missing = [name for name in wanted if label_name(name) not in map(label_name, table.labels)]
         spare = [name for name in own if label_name(name) not in map(label_name, wanted)]
         advice = [f"The model's labels are {_names(wanted)}. The dataset's are {_names(own)}."]
         if not missing:
             yield Mismatch(refused.reason, refused.detail, advice)
             return
         if spare:
-            advice += _renaming_labels(folder, data, spare, missing)
+            advice += _renaming_labels(table, data, spare, missing)
         if len(spare) < len(missing) or len(missing) < len(wanted):
             advice.append(
                 "To score without the labels that this hospital has not drawn, declare those in dataset.json:"
             )
-            advice.append(f"  {setting('labels', _with_undrawn(folder, missing))},")
-            advice.append("  " + setting("undrawn", [*folder.undrawn, *missing]))
+            advice.append(f"  {setting('labels', _with_undrawn(table, missing))},")
+            advice.append("  " + setting("undrawn", [*table.undrawn, *missing]))
         yield Mismatch(refused.reason, f"the dataset lacks the model's label {_names(missing)}", advice)
 
 
-def _renaming_labels(folder: CaseTable, data: Data, spare: Sequence[str], missing: Sequence[str]) -> Iterator[str]:
+def _renaming_labels(table: CaseTable, data: Data, spare: Sequence[str], missing: Sequence[str]) -> Iterator[str]:
     # The names of mask files, of segments and of a tool's legend cannot be changed in dataset.json.
-    has_segments = any(map(has_named_segments, folder.cases))
-    are_in_files = has_segments or folder.named_by or any(case.masks or case.legend_files for case in folder.cases)
+    has_segments = any(map(has_named_segments, table.cases))
+    are_in_files = has_segments or table.named_by or any(case.masks or case.legend_files for case in table.cases)
     if not are_in_files:
         names = _renamed(spare, missing)
-        entries = (setting(names.get(name, name), value) for name, value in _declared_labels(folder).items())
+        entries = (setting(names.get(name, name), value) for name, value in _declared_labels(table).items())
         yield "If only the names differ, write in dataset.json:"
         yield f'  "labels": {{{", ".join(entries)}}}'
     elif data.regions:
@@ -160,30 +160,30 @@ def _renaming_labels(folder: CaseTable, data: Data, spare: Sequence[str], missin
         yield "If only the names differ, rename the masks or their segments."
 
 
-def _declared_labels(folder: CaseTable) -> dict[str, object]:
+def _declared_labels(table: CaseTable) -> dict[str, object]:
     """Return the values of each label as the masks store them, which a declared background other than 0 changes."""
-    description = folder.description
+    description = table.description
     if not description.background:
-        return declaration_of(folder)
+        return declaration_of(table)
     stored: dict[str, object] = {"background": description.background}
     for name, values in description.labels.items():
         stored[name] = [0 if value == description.background else value for value in sorted(values)]
     return stored
 
 
-def _with_undrawn(folder: CaseTable, undrawn: Sequence[str]) -> dict[str, object]:
+def _with_undrawn(table: CaseTable, undrawn: Sequence[str]) -> dict[str, object]:
     """Return the dataset's "labels", with a value or a colour that its masks do not have for each `undrawn` label."""
-    labels = _declared_labels(folder)
-    maps = [case.label for case in folder.cases if case.label]
+    labels = _declared_labels(table)
+    maps = [case.label for case in table.cases if case.label]
     if maps and maps[0].legend.colours and not maps[0].legend.source:
         return labels | {name: f"#{colour:06x}" for colour, name in enumerate(undrawn, _RARE_COLOUR)}
-    highest = max(value for values in folder.labels.values() for value in values)
+    highest = max(value for values in table.labels.values() for value in values)
     if maps and ending_of(maps[0].path.name) in PICTURES:
         # A soft edge can have any grey value.
         highest = max(highest, _WHITE)
-        if len(folder.labels) == 1 and not maps[0].background:
+        if len(table.labels) == 1 and not maps[0].background:
             # White stands for the only label by itself, but beside a second label it must be declared.
-            labels |= {name: sorted({*values, _WHITE}) for name, values in folder.labels.items()}
+            labels |= {name: sorted({*values, _WHITE}) for name, values in table.labels.items()}
     return labels | {name: value for value, name in enumerate(undrawn, highest + 1)}
 
 
@@ -194,22 +194,22 @@ def _classes(dataset: Dataset, target: str, classes: Sequence[str]) -> Iterator[
     if not (classes and spare):
         return
     advice = [f"The model's classes are {_names(classes)}. The dataset's are {_names(own)}."]
-    folder = dataset.folder
-    if folder.tables:
+    table = dataset.table
+    if table.tables:
         advice.append("Choose the model's class for each in dataset.json, or write null to leave its cases out:")
-        advice.append("  " + setting("cellValues", _cell_values(folder, target, spare, _choice(classes))))
+        advice.append("  " + setting("cellValues", _cell_values(table, target, spare, _choice(classes))))
     else:
         advice.append("Give each folder of a class the model's name for it, or move it out of the dataset.")
     # The scores of a single class say nothing about a classifier, but its other targets can still be scored.
     shared = len(own) - len(spare)
-    is_fatal = shared == 0 or (shared == 1 and len(folder.targets) == 1)
+    is_fatal = shared == 0 or (shared == 1 and len(table.targets) == 1)
     code = Reason.LABEL_CONVENTION if is_fatal else Code.CLASS_NOT_IN_JOB
     yield Mismatch(code, f'the dataset has classes of "{target}" that the model lacks', advice, is_fatal)
 
 
-def _cell_values(folder: CaseTable, target: str, spare: Sequence[str], choice: str) -> dict[str, object]:
+def _cell_values(table: CaseTable, target: str, spare: Sequence[str], choice: str) -> dict[str, object]:
     """Return the dataset's "cellValues", with `choice` for each cell that gives one of the `spare` classes."""
-    description = folder.description
+    description = table.description
     cells: dict[str, str | None] = dict.fromkeys(spare, choice)
     for cell, meaning in meanings(target, description).items():
         cells[cell] = choice if meaning in spare else meaning or None

@@ -76,7 +76,7 @@ def suits_patient_level(checked: CheckedDataset[Any]) -> bool:
 def _without_patient(checked: CheckedDataset[Any]) -> list[str]:
     dataset = checked.dataset
     data = dataset.selection.data
-    return [placed.case.name for placed in checked.used if not has_declared_patient(placed.case, dataset.folder, data)]
+    return [placed.case.name for placed in checked.used if not has_declared_patient(placed.case, dataset.table, data)]
 
 
 def _two_classes(cases: Sequence[PlacedCase[Any]], patient: str, target: str) -> str:

@@ -78,9 +78,9 @@ def _folder_classes(root: Path, description: Description) -> set[str]:
     if description.labels:  # the dataset has masks, or numbers its classes itself
         return set()
     try:
-        folder = find_classified(Snapshot.take(root))
+        table = find_classified(Snapshot.take(root))
     except RefusedError:  # as in `stored_values`
         return set()
-    if folder.format != FOLDERS_FORMAT:
+    if table.format != FOLDERS_FORMAT:
         return set()
-    return {name for case in folder.cases for name in case.classes.values()}
+    return {name for case in table.cases for name in case.classes.values()}

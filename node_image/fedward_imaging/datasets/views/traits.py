@@ -17,9 +17,9 @@ def traits_of(cases: Sequence[Listed[Any]], data: Data) -> tuple[str, ...]:
     There are two: a dataset does not declare its patients, or its masks leave some slices unlabelled. The codes depend
     only on declarations, never on the content of a scan or mask.
     """
-    folders = {case.folder.root: case.folder for case in cases}.values()
+    folders = {case.table.root: case.table for case in cases}.values()
     applies = {
-        Trait.PATIENTS_UNDECLARED: not all(has_declared_patient(each.case, each.folder, data) for each in cases),
+        Trait.PATIENTS_UNDECLARED: not all(has_declared_patient(each.case, each.table, data) for each in cases),
         Trait.SLICES_UNDRAWN: any(folder.skips_slices for folder in folders),
     }
     return tuple(trait.value for trait in applies if applies[trait])

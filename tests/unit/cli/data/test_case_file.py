@@ -44,7 +44,7 @@ def test_the_file_declares_the_same_table_and_draw_for_each_documented_form(tmp_
 
     assert facts(after) == facts(before)
     assert after.dataset.channels == before.dataset.channels
-    assert after.dataset.folder.labels == before.dataset.folder.labels
+    assert after.dataset.table.labels == before.dataset.table.labels
 
 
 @pytest.fixture

@@ -67,7 +67,7 @@ def test_data_split_keeps_near_copies_together_without_declaring_patients(tmp_pa
     parts = split_dataset(write_pictures(tmp_path / "all", twins()), tmp_path / "out", test=0.25, **options).parts
     assert divided({case: name for name, part in parts.items() for case in part.cases}) == []
     assert len(parts["test"].cases) == 4
-    assert not any(case.patient for case in open_dataset(parts["test"].folder, Selection()).folder.cases)
+    assert not any(case.patient for case in open_dataset(parts["test"].folder, Selection()).table.cases)
 
 
 @pytest.mark.parametrize("privacy", [NOISY_SCORES, "training.differentialPrivacy.targetEpsilon=8"])

@@ -347,7 +347,7 @@ def test_without_opt_outs_a_damaged_table_that_nothing_names_gets_a_warning(tmp_
     layout = LAYOUTS["found table"]._replace(intact={})
     root = build(tmp_path / "site", layout)
     damage(root / "patients.csv")
-    notices = open_dataset(root, selection(layout)).folder.notices
+    notices = open_dataset(root, selection(layout)).table.notices
     assert any("patients.csv" in each.hint for each in notices)
     assert not any("patients.csv" in each.message for each in notices)
 

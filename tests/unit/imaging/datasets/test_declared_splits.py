@@ -62,7 +62,7 @@ def read(root, files, targets=None):
     put(root, files)
     dataset = open_dataset(root, Selection.for_check(targets=targets))
     assert not list(dataset.unread_declarations())
-    warnings = [each for each in dataset.folder.notices if each.code == "SplitNotApplied"]
+    warnings = [each for each in dataset.table.notices if each.code == "SplitNotApplied"]
     assert not any("Meier" in each.message + each.remedy for each in warnings)
     return "".join(LETTERS[each.split] for each in dataset.declared()), len(warnings)
 
@@ -272,7 +272,7 @@ def test_a_readme_that_divides_most_cases_gets_a_warning(root):
 )
 def test_a_doubtful_source_gets_one_warning_whose_lines_follow_and_ignore_it(root, files, followed, ignored):
     assert read(root, files) == (ignored, 1)
-    notices = open_dataset(root, Selection.for_check()).folder.notices
+    notices = open_dataset(root, Selection.for_check()).table.notices
     [lines] = (each.hint.splitlines() for each in notices if each.code == "SplitNotApplied")
     for line, splits in zip(lines, (followed, ignored), strict=True):
         assert read(root, {"dataset.json": json.loads(f"{{{line}}}")}) == (splits, 0)
@@ -430,7 +430,7 @@ def test_a_missing_mask_does_not_change_the_task(root):
 )
 def test_the_exports_of_other_tools_name_the_scans(tmp_path, header, row):
     put(lay_out(tmp_path, "images/{n}.png", ""), {"export.csv": table(header, row.replace("{word}", "is{word}"))})
-    cases = open_dataset(tmp_path, Selection.for_check(targets={"finding": ()})).folder.cases
+    cases = open_dataset(tmp_path, Selection.for_check(targets={"finding": ()})).table.cases
     assert [case.classes["finding"] for case in cases] == [f"is{word}" for word in WORDS.values()]
 
 

@@ -61,7 +61,7 @@ def test_near_copies_share_a_fold_also_if_another_fold_stays_empty(tmp_path):
     cases = dataset.check(scan_reader(["CT"], lambda _case, _scan: None)).cases
     copies = {each.patient: cases[0].patient for each in cases[:3]}
     folds = [Data(dataset="data", fold=Fold(number=number, count=5)) for number in range(1, 6)]
-    splits = [split_cases(dataset.folder, [each.checked for each in cases], data, 0, copies) for data in folds]
+    splits = [split_cases(dataset.table, [each.checked for each in cases], data, 0, copies) for data in folds]
     assert [of_case.count("test") for of_case in zip(*splits, strict=True)] == [1] * 6
     assert all(len(set(split[:3])) == 1 for split in splits)
 

@@ -225,7 +225,7 @@ def test_a_label_keeps_its_name_in_any_encoding_and_among_other_texts(tmp_path, 
     for number in range(20):
         (tmp_path / f"masks/note{number}.txt").write_text("drawn twice")
     (tmp_path / name).write_text(text, encoding)
-    assert list(open_dataset(tmp_path, Selection(task=SEGMENTATION)).folder.labels) == ["Läsion"]
+    assert list(open_dataset(tmp_path, Selection(task=SEGMENTATION)).table.labels) == ["Läsion"]
 
 
 def patients_in_folders(root, folders, tiles):
@@ -277,7 +277,7 @@ def test_a_label_that_one_mask_of_thousands_has_is_found(tmp_path):
     scans(tmp_path, [f"{{}}/scan{number:04}.png" for number in range(4100)], has_masks=True)
     rare = drawing(10)
     write(tmp_path / "masks/scan0001.png", np.where(rare, 128, 0).astype(np.uint8))
-    assert len(open_dataset(tmp_path, Selection(task=SEGMENTATION)).folder.labels) == 2
+    assert len(open_dataset(tmp_path, Selection(task=SEGMENTATION)).table.labels) == 2
 
 
 @pytest.mark.parametrize("further_scans", [0, 20])

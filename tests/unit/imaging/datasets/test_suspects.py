@@ -73,7 +73,7 @@ def test_suspects_share_a_split_and_stay_different_patients(tmp_path, names, is_
     assert len({each.patient for each in found.used}) == len(names)
     assert "PatientsUndeclared" in traits_of(cases_of_job(found).listed, DATA)
     assert [each.finding.needs_action for each in about_suspects(found)] == [False]
-    assert "split" not in found.dataset.folder.sources
+    assert "split" not in found.dataset.table.sources
 
 
 @pytest.mark.parametrize(
