@@ -68,7 +68,8 @@ def _exhibits(parent: Element, outer_headings: list[str]) -> Iterator[tuple[str,
         elif element.tag == "table" and element.get("class") != "dots":
             yield ": ".join(headings), element
         elif element.tag == "figure" and element.find("svg") is not None:
-            yield ": ".join([*headings, *map(text_of, element.findall("figcaption"))]), element
+            # A chart's caption replaces the subheading, which may be that of a table above it.
+            yield ": ".join([*headings[:1], *map(text_of, element.findall("figcaption"))]), element
         else:
             # A section's own heading makes sense without that of its chapter.
             has_heading = element.tag == "section" and any(each.tag in _HEADINGS for each in element.iter())

@@ -15,8 +15,7 @@ from fedward_cli.report.study import SplitSize, column_name, split_sizes
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.runs import Run
 from fedward_node.gateway.scores.patient_counts import ReleasedCounts
-from fedward_protocol.datasets.classes import ABSENT, PRESENT
-from fedward_protocol.datasets.patient_counts import FINDING
+from fedward_protocol.datasets.patient_counts import FINDING, WITH_FINDING, WITHOUT_FINDING
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.scores.marked_sizes import SCAN_SENSITIVITY
 from fedward_protocol.scores.presence import DICE_PRESENT
@@ -131,8 +130,8 @@ def _scored_classes(result: Result, site: str, split: str, total: int | None) ->
         with_finding = with_finding or sizes.get((SCAN_SENSITIVITY, result.regions[0]))
     if with_finding:
         if total is not None:
-            yield _Row(FINDING, ABSENT, is_class=True), total - with_finding
-        yield _Row(FINDING, PRESENT, is_class=True), with_finding
+            yield _Row(FINDING, WITHOUT_FINDING, is_class=True), total - with_finding
+        yield _Row(FINDING, WITH_FINDING, is_class=True), with_finding
     if not (rule := result.decision_rule):
         return
     names = rule.names_by_target()

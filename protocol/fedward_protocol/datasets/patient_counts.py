@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pydantic import Field
 
-from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.plan import Plan
 from fedward_protocol.records import Record
 from fedward_protocol.splits import USED_SPLITS, Split
@@ -18,6 +18,7 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 FINDING = "finding"
 """The one target of a segmentation. A patient has a finding if any of their masks has one of the job's regions."""
+WITHOUT_FINDING, WITH_FINDING = "absent", "present"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +59,7 @@ def characteristics_of(plan: Plan) -> list[Characteristic]:
         return []
     classes = [(target.name, target.classes or ()) for target in plan.data.targets or ()]
     if not plan.data.has_classes:
-        classes = [(FINDING, (ABSENT, PRESENT))]
+        classes = [(FINDING, (WITHOUT_FINDING, WITH_FINDING))]
     # As subgroups, the classes would be counted twice, and under a weaker rule.
     targets = {class_name(target.name) for target in plan.data.targets or ()}
     columns = sorted((plan.evaluation.subgroups or {}).items())

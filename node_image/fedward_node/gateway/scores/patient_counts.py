@@ -88,11 +88,11 @@ def _protected(given: CountsBySplit, allowance: Allowance, plan: Plan) -> Counts
                     kept[split] |= rows
             continue
         for split, counts in large.items():
-            rows = set(characteristic.rows)
-            if split is Split.TEST:
-                # A subgroup's scores count its patients too, and the difference would be those without a score.
-                rows = {row for row in rows if not is_small_group(counts.unscored.get(row, 0), min_cases)}
-            kept[split] |= _safe_rows(rows, [counts], min_cases)
+            # A subgroup's test scores count its patients too, and the difference would be those without a score.
+            # The whole column then stays, because the other subgroups would give away this one's size.
+            unscored = [counts.unscored.get(row, 0) for row in characteristic.rows if split is Split.TEST]
+            if not any(is_small_group(patients, min_cases) for patients in unscored):
+                kept[split] |= _safe_rows(characteristic.rows, [counts], min_cases)
     return {
         split: PatientCounts(patients=each.patients, by_row={row: each.by_row[row] for row in sorted(kept[split])})
         for split, each in large.items()

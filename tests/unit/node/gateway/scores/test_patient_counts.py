@@ -169,13 +169,13 @@ def test_no_sum_of_released_classes_leaves_a_small_group(site, tmp_path):
 
 
 async def test_a_subgroups_count_does_not_show_its_only_healthy_test_patient(site):
-    """Its Dice counts the ill ones."""
+    """Its Dice counts the ill ones, and the total minus the men would be the women."""
     divided_job(site, SEXES)
     patients = [("female", 1)] * 9 + [("female", 0)] + [("male", 1)] * 10 + [("male", 0)] * 10
     cases = [CountedCase(str(at), str(at), Split.TEST, [finding]) for at, (_, finding) in enumerate(patients)]
     given = count_patients(cases, {"sex": {str(at): sex for at, (sex, _) in enumerate(patients)}}, site.plan)
     found = await leaving(site, given, min_cases=5, evaluation=LISTED)
-    assert found == {"test": PatientCounts(patients=30, by_row={MALE: 20})}
+    assert found == {"test": PatientCounts(patients=30)}
 
 
 async def test_the_findings_of_held_out_patients_stay_under_min_cases(site):
