@@ -28,7 +28,7 @@ from fedward_imaging.datasets.guessing.scan_groups import (
 )
 from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.names import plain_channel, stem_of
-from fedward_imaging.datasets.parsing.files import count_kinds, without_unpacked
+from fedward_imaging.datasets.parsing.files import count_kinds, distinct_images, without_unpacked
 from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.reading.common_grid import scans_with_common_grid
 from fedward_imaging.datasets.reading.named_masks import is_label_file
@@ -42,6 +42,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 # This includes what a prediction needs from the package's internal folders.
 __all__ = [
+    "distinct_images",
     "find_masks",
     "find_scans",
     "find_separate_masks",

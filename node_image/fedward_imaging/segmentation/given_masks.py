@@ -10,7 +10,7 @@ from fedward_imaging.datasets.cases import Case, Labels, Volume
 from fedward_imaging.datasets.checking.label_maps import read_label_map
 from fedward_imaging.datasets.checking.scans import Scan, with_images
 from fedward_imaging.datasets.description import DESCRIPTION
-from fedward_imaging.datasets.parsing.files import distinct_images
+from fedward_imaging.datasets.inputs import distinct_images
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import without_ending
 from fedward_protocol.findings import Code

@@ -78,11 +78,11 @@ def _measure(
     path = masks.mask_of(site, listed.case)
     if path is None:
         raise RefusedError(Reason.LABEL_MISSING, f"a mask has been removed from {masks.root}")
-    scan = read_case(listed.folder, listed.case, channels)
-    given = masks.read(path, listed.case, scan, listed.folder.labels, channels)
-    truth, parts = label_parts(scan, listed.folder, plan)
+    scan = read_case(listed.table, listed.case, channels)
+    given = masks.read(path, listed.case, scan, listed.table.labels, channels)
+    truth, parts = label_parts(scan, listed.table, plan)
     origin = prepare(scan.image, scan.affine, plan).origin
-    dice_only = has_dice_only(scan, listed.folder)
+    dice_only = has_dice_only(scan, listed.table)
     found = _regions_in(given, plan)
     return measure_case(found, truth, parts, origin, plan, dice_only=dice_only, is_test=True), origin
 
