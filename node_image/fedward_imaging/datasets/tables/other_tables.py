@@ -73,7 +73,7 @@ def read_without_labels(snapshot: Snapshot, cases: Sequence[Case]) -> Rows:
             stated += read_rows([table], index, {}, description, like_classes=True).patients
         except RefusedError as refused:
             if not has_patients and _has_lost_patients(table, index, refused):
-                findings.append(_lost_patients(refused))
+                findings.append(lost_patients_finding(refused))
     patients = (*rows.patients, *_merged(stated, len(cases)))
     return replace(rows, patients=patients, findings=tuple(dict.fromkeys(findings)))
 
@@ -113,7 +113,7 @@ def read_beside_classes(snapshot: Snapshot, rows: Rows, candidates: Candidates) 
         elif not index.has_patients:
             suspicions += _suspicions_in(reading)
     faults += [fault for fault in candidates.faults if _has_patient_column(fault.columns)]
-    lost = dict.fromkeys(map(_lost_patients, [] if declared or index.has_patients else faults))
+    lost = dict.fromkeys(map(lost_patients_finding, [] if declared or index.has_patients else faults))
     return replace(
         rows,
         cases=_with_table_patients(rows.cases, table_patients),
@@ -167,7 +167,7 @@ def _read_first_about_scans(
     if not faults or rows.patients or index.has_patients:
         return rows
     tables_with_fault = replace(rows.tables, patients_fault=faults[-1])
-    return replace(rows, tables=tables_with_fault, findings=tuple(map(_lost_patients, faults)))
+    return replace(rows, tables=tables_with_fault, findings=tuple(map(lost_patients_finding, faults)))
 
 
 def _choices(candidates: Candidates, root: Path) -> Iterator[Sequence[Table]]:
@@ -211,7 +211,7 @@ def _has_lost_patients(table: Table, index: RowIndex, refused: RefusedError) -> 
     return any(index.find(cell) for row in table.rows for cell in row.cells)
 
 
-def _lost_patients(refused: RefusedError) -> SiteFinding:
+def lost_patients_finding(refused: RefusedError) -> SiteFinding:
     """Return the warning about a table that would have given the cases their patients."""
     message = f"a table with the patients of the cases is not used, because {refused.cause}"
     remedy = f"To use it, {refused.remedy}."

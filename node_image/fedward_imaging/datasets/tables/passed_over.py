@@ -15,6 +15,7 @@ from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
 from fedward_imaging.datasets.tables.label_table import lacks_header, names_scans
+from fedward_imaging.datasets.tables.other_tables import lost_patients_finding
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.rows import Rows
 from fedward_imaging.datasets.tables.table_reading import has_targets, read_classes
@@ -54,7 +55,7 @@ def with_reasons(snapshot: Snapshot, rows: Rows, candidates: Candidates, case_ta
             others.append(table_in(snapshot, path, list(rows.targets)))
     reasons = _reasons(snapshot, rows, others) if others else []
     # A fault that also costs the patients has its warning already.
-    faults = [each for each in candidates.faults if not any(each.cause in one.message for one in rows.findings)]
+    faults = [each for each in candidates.faults if lost_patients_finding(each) not in rows.findings]
     reasons += [_Why("" if rows.tables.main else fault.cause, fault.explanation) for fault in faults]
     if harmless := [why.explanation for why in reasons if not why.cause]:
         rows = replace(rows, classes_source=f"{rows.classes_source}; {listed(harmless, separator='; ')}")
