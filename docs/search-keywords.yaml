@@ -173,7 +173,7 @@ how-to/train.md:
 how-to/screening.md:
   top: rare disease, low prevalence, mostly normal scans, control group
   read-the-dice-of-the-ill-and-the-false-positive-rate: false alarms, positive cases only
-  choose-a-smallest-volume: minimum lesion size
+  say-which-scans-are-positive: minimum lesion size
 
 how-to/classification.md:
   top: image classification, binary, multi-class, diagnosis, X-ray, classification instead of segmentation
