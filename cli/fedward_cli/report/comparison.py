@@ -17,6 +17,7 @@ from fedward_cli.errors import InputError, printable
 from fedward_cli.records import RESULT, SPLITS, Result, Score, Split, read_result, scores_of
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.report import charts, wording
+from fedward_cli.report.csv_files import write_scores_by_run
 from fedward_cli.report.evaluated import evaluated_datasets, evaluated_model
 from fedward_cli.report.findings import findings_of
 from fedward_cli.report.joined_folds import ALL_FOLDS, JoinedFolds
@@ -28,7 +29,6 @@ from fedward_cli.report.paired.tables import INTERVALS, SplitTables, notes_on, t
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.settings import settings_of
-from fedward_cli.report.spreadsheets import write_scores_by_run
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.runs import Run
 from fedward_protocol.plan.effects import SplitEffect, fields_where

@@ -14,7 +14,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from xml.etree.ElementTree import Element, TreeBuilder
 
-from fedward_cli.report.spreadsheets import csv_content
+from fedward_cli.report.csv_files import csv_content
 from fedward_cli.report.standalone_svg import Palette, draw_chart, draw_forest, text_of
 from fedward_protocol.files import write_file
 

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from fedward_cli.records import Result, SiteResult
 from fedward_cli.records.patients import PatientCount, named_counts
+from fedward_cli.report.csv_files import write_csv
 from fedward_cli.report.scoreboard import SplitScores
-from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.study import SplitSize, column_name, split_sizes
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.runs import Run

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import astuple
 from itertools import zip_longest
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from fedward_cli.records import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
 from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY
 from fedward_cli.records.rounds import overall_loss_curve
 from fedward_cli.records.scores import SubgroupScore
+from fedward_cli.report.content import Report
+from fedward_cli.report.csv_files import write_csv
 from fedward_cli.report.data import overall_curves
 from fedward_cli.report.presence import as_shown
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.subgroups import difference_of
 from fedward_cli.report.wording import curve_cases
-from fedward_protocol.files import write_file
-from fedward_protocol.spreadsheets import csv_text
-
-if TYPE_CHECKING:
-    from fedward_cli.report.content import Report
 
 
 def write_tables(report: Report) -> None:
@@ -57,34 +53,6 @@ def write_tables(report: Report) -> None:
         write_csv(folder / "calibration.csv", columns, groups)
     else:
         (folder / "calibration.csv").unlink(missing_ok=True)
-
-
-def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]]) -> None:
-    """Write a table. Text that a spreadsheet would run or convert gets a leading apostrophe; None is left empty."""
-    write_file(path, csv_content(header, rows))
-
-
-def csv_content(header: Iterable[str], rows: Iterable[Iterable[object]]) -> bytes:
-    """Return the bytes that `write_csv` writes."""
-    content = csv_text([header, *(map(_cell, row) for row in rows)])
-    # Excel reads UTF-8 only after a byte order mark.
-    return content.encode("utf-8" if content.isascii() else "utf-8-sig")
-
-
-def write_scores_by_run(path: Path, runs: Mapping[str, Sequence[Score]]) -> None:
-    """Write the scores of several runs, with the name of the run in the first column."""
-    rows = []
-    for name, scores in runs.items():
-        for score in scores:
-            values = score.model_dump()
-            if score.mean_without:
-                values["mean_without"] = str(score.mean_without)  # the released format, which programs parse
-            rows.append((name, *values.values()))
-    write_csv(path, ("run", *Score.model_fields), rows)
-
-
-def _cell(value: object) -> object:
-    return " ".join(map(str, value)) if isinstance(value, tuple) else value
 
 
 def _scores(result: Result, board: Sequence[SplitScores]) -> Iterator[tuple[object, ...]]:

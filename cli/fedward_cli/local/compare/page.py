@@ -14,6 +14,7 @@ from fedward_cli.local.compare.run_warnings import warnings_of_runs
 from fedward_cli.local.compare.variants import FEDERATED
 from fedward_cli.records import REPORT, SPLITS, read_data_check
 from fedward_cli.report.comparison import differing_settings
+from fedward_cli.report.csv_files import write_csv, write_scores_by_run
 from fedward_cli.report.joined_folds import JoinedFolds
 from fedward_cli.report.page_files import write_page
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
@@ -22,7 +23,6 @@ from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, wri
 from fedward_cli.report.rendering import render
 from fedward_cli.report.settings import settings_of
 from fedward_cli.report.site_classes import SiteClasses, site_classes
-from fedward_cli.report.spreadsheets import write_csv, write_scores_by_run
 from fedward_cli.report.table import Table
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.files import write_file

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from fedward_cli.records import SPLITS, ComparedScore, Result, Split
 from fedward_cli.report import wording
+from fedward_cli.report.csv_files import write_csv
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.partition import LIMITS
 from fedward_cli.report.paired.scores import PairedScores
-from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of

@@ -3,7 +3,7 @@
 import csv
 
 from fedward_cli.records import Score
-from fedward_cli.report.spreadsheets import write_scores_by_run
+from fedward_cli.report.csv_files import write_scores_by_run
 
 
 def test_the_sites_missing_from_a_mean_keep_their_released_format(tmp_path):

@@ -20,11 +20,11 @@ from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report import write_report
 from fedward_cli.report.comparison import RunComparison
+from fedward_cli.report.csv_files import write_csv
 from fedward_cli.report.data import overall_curve
 from fedward_cli.report.findings import write_result
 from fedward_cli.report.overview import STEPS_ALONE, by_hospital, comparison_note
 from fedward_cli.report.scoreboard import scoreboard
-from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
 from fedward_cli.tracking.points import delivered_points, points_of
 from fedward_protocol.scores.estimates.means import summarise
