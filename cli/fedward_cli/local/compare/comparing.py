@@ -122,6 +122,7 @@ def compare(
         design: Design | FoldedDesign = (
             FoldedDesign({each: design_of(each) for each in jobs}) if folds else design_of(None)
         )
+        _check_last_fold(federated, folds)
         for variant in variants:
             design.check(variant)
         trainings = design.trainings(variants, seeds)
@@ -160,6 +161,16 @@ def _sharing_features(run: RunJob, folder: Path) -> Iterator[RunJob]:
     finally:
         if not is_stopped:
             shutil.rmtree(folder, ignore_errors=True)
+
+
+def _check_last_fold(federated: Callable[[int], JobFile], folds: int | None) -> None:
+    """Refuse a cross-validation with more folds than patients before anything trains. Its last fold is then empty."""
+    if not folds:
+        return
+    job = federated(folds)
+    # Configuring a job has already surveyed its sites.
+    if job.site_data is None and job.plan().model.is_built_in:
+        survey_sites(job, View().say)
 
 
 def _review_sites(job: JobFile, out: Path, view: View) -> tuple[Finding, ...] | None:

@@ -3,9 +3,11 @@
 import pytest
 from tests.unit.imaging.datasets.repeated_scans import brighter, divided, picture_of, strangers, twins, write_pictures
 
+from fedward_cli import api
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.page import write_page
 from fedward_cli.data.split import split_dataset
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
@@ -192,3 +194,11 @@ def test_near_and_exact_copies_stay_together_if_a_program_lists_their_files(
     (warning,) = read_data_check(tmp_path / "run").warnings
     assert warning.needs_action == needs_action
     assert expected in warning.message
+
+
+def test_a_cross_validation_stops_before_it_trains_if_a_fold_would_test_nobody(tmp_path):
+    pictures = {f"P{patient}_{visit}": picture_of(2 * patient + visit) for patient in range(4) for visit in (0, 1)}
+    sites = {"north": write_pictures(tmp_path / "north", pictures)}
+    with pytest.raises(InputError, match="fold 5 of 5 would test nobody"):
+        api.compare(sites=sites, targets=["diagnosis"], folds=5, only=["federated"], out=tmp_path / "out")
+    assert not list(tmp_path.rglob("plan.json"))
