@@ -17,7 +17,13 @@ from fedward_imaging.datasets.parsing.documents import documents_among
 from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.lists.contents import UnreadableError, read_document, read_plain_text, words_in
+from fedward_imaging.datasets.splits.lists.contents import (
+    UnreadableError,
+    numbers_in,
+    read_document,
+    read_plain_text,
+    words_in,
+)
 from fedward_imaging.datasets.splits.lists.listings import table_of
 from fedward_imaging.datasets.splits.lists.matching import CaseFinder, name_columns
 from fedward_protocol.datasets.opt_out_files import FILE as OPT_OUTS
@@ -28,7 +34,6 @@ from fedward_protocol.reasons import Reason
 from fedward_protocol.text import listed
 
 _SET_ASIDE = re.compile(r"""set.?aside["']?\s*[:=]\s*(\[[^\]]*|(?:\s*-.*)+|.*)""", re.IGNORECASE)
-_JSON_KEY = re.compile(r'"([^"\n]+)"\s*:')
 _DATE = re.compile(r"20[0-3]\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])")
 _TOP = "at the top of the site's folder"
 _REMEDIES = {
@@ -127,8 +132,7 @@ def _excluded_names(suspect: Suspect) -> set[str]:
         lists = ",".join(_SET_ASIDE.findall(read_plain_text(suspect.path)))
         return {name.strip("\"'[]{}- \t\r") for name in re.split(r"[,\n]", lists)}
     document = read_document(suspect.path)
-    # A key of JSON may be a case, with the reason as its value.
-    names = set(_JSON_KEY.findall(document.text)) | words_in(document.text)
+    names = words_in(document.text) | (numbers_in(document.text) if document.is_foreign else set())
     for block in document.blocks:
         table = table_of(suspect.path, block)
         names |= {cell for column in name_columns(table) for cell in table.cells(column)}

@@ -94,6 +94,9 @@ def root(tmp_path):
         lists("ids.{}"),
         {"usage.csv": [row.replace("test", "Independent test") for row in table("case,usage", "{name},{word}")]},
         {"Meier/split.json": LISTS},
+        {"by_case.json": WORDS},
+        {"records.json": {"cases": {name: {"age": 12, "subset": word} for name, word in WORDS.items()}}},
+        {"wide.csv": [",".join([word, *names]) for word, names in LISTS.items()]},
         {"data.json": {word: [{"image": [f"/x/{name}_0000.nii"]} for name in names] for word, names in LISTS.items()}},
         {
             f"coco_{word}.json": {
@@ -165,6 +168,7 @@ def test_sheets_may_be_named_after_the_splits(root):
         ({"split.json": LISTS, "old/test.txt": ["c10"]}, WHOLE, 1),
         ({"a.json": LISTS, "dataset.json": {"patients": {"c10": "P", "c18": "P"}}}, "-tttttttVVXX", 0),
         ({"Meier.json": {"train": ["P1", "P2"], "test": ["P3"]}}, DRAWN, 1),
+        ({"positions.json": {"train": list(range(10)), "test": [10, 11]}}, DRAWN, 1),
         ({"Meier split.pdf": b"%PDF"}, DRAWN, 1),
         ({"val.csv": ["image,MEL,NV", "c11,0.3,0.7"]}, DRAWN, 1),
         ({"train_indexes.csv": ["indexes", "0", "12"], "test_indexes.csv": ["indexes", "10"]}, DRAWN, 1),
@@ -195,16 +199,14 @@ def refusal_of(root, files):
         {"config.toml": ["val = [18, 19]", "test = [20, 21]"]},
         {"rows.jsonl": table("", '{{"file": "{name}.png", "split": "{word}"}}')},
         {"broken.jsonc": ["// a comment", json.dumps(LISTS)]},
-        {"by_case.json": WORDS},
         {"notes.txt": [" ".join([f"{word}:", *names]) for word, names in LISTS.items()]},
-        {"wide.csv": [",".join([word, *names]) for word, names in LISTS.items()]},
+        {"test.yaml": ["- 20", "- 21"]},
         {"testChannels_t1.cfg": [f"../images/{name}.png" for name in TEST]},
         {"test.txt": ["c18 - c21"]},
         {"split.json": {"test": TEST, "external": VAL}},
         {"split.json": [NAMES]},
         {"splits.npz": b"?"},
         {"holdout.txt": ["4711"]},
-        {"positions.json": {"train": list(range(10)), "test": [10, 11]}},
     ],
     ids=first_name,
 )
@@ -241,6 +243,15 @@ def test_notes_scripts_and_settings_stop_nothing(tmp_path):
         "data.yaml": ["train: ../train/images", "val: ../valid/images", "test: test", "size: [10, 12]"],
     }
     assert read(tmp_path, files) == ("ttttttttVVVX", 0)
+
+
+@pytest.mark.parametrize(
+    "files", [{"exclude.toml": ["ids = [12, 13]"]}, {"exclude.yaml": ["- id: 12"]}], ids=first_name
+)
+def test_an_exclusion_stops_in_a_form_that_no_split_may_have(tmp_path, files):
+    put(lay_out(tmp_path, "images/{n}.png", "masks/{n}.png"), files)
+    with pytest.raises(RefusedError, match="excluded cases"):
+        survey(tmp_path)
 
 
 def test_a_readme_that_divides_most_cases_gets_a_warning(root):

@@ -24,7 +24,7 @@ from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_o
 from fedward_imaging.datasets.parsing.workbooks import WorkbookError, read_titled_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
-from fedward_imaging.datasets.tables.columns import is_key
+from fedward_imaging.datasets.tables.columns import is_identifier, is_key
 from fedward_protocol.datasets.name_index import without_decimals
 from fedward_protocol.datasets.opt_out_files import TEXTS
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
@@ -39,7 +39,7 @@ from fedward_protocol.parsing.rows import (
 )
 from fedward_protocol.parsing.text import readable_text
 from fedward_protocol.reasons import Reason
-from fedward_protocol.splits import Split
+from fedward_protocol.splits import USED_SPLITS, Split
 from fedward_protocol.spreadsheets import plain_cell
 
 Cells = Sequence[str]
@@ -48,6 +48,7 @@ _MAX_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
 _SPLIT_WORD = re.compile(r"([Tt]rain|[Tt]est|TRAIN|TEST|[Vv]alidation)(ing)?(?![A-Za-z0-9])(?<!latest)")
 _PUNCTUATION = re.compile(r"""[,;:=\t\n"'\[\]{}|#]""")
+_NUMBER_SETTING = re.compile(r"""\b([A-Za-z_]{1,40})["']?[ \t]*[:=][ \t]*["']?\d+\b(?![ ,]+\d)""")
 _BULLET = re.compile(r"^\s*([-*•]+|\d+[.)]\s)")
 _FILE_ENDING = re.compile(r"\.[A-Za-z]\w+\W?$")
 _HEADING = re.compile(r"\W*([A-Za-z_ -]+)(\(.*\))?\W*")
@@ -145,6 +146,12 @@ def words_in(text: str) -> set[str]:
     phrases = {phrase.strip("-*• \t\r") for phrase in _PUNCTUATION.split(text)}
     words = phrases.union(re.findall(r"\w[\w.%/\\-]*\w", text))
     return {word for word in words if word and not SHORT_NUMBER.fullmatch(word)}
+
+
+def numbers_in(text: str) -> set[str]:
+    """Return the whole numbers in a text of any form, except for the values of settings such as "seed: 42"."""
+    lists = _NUMBER_SETTING.sub(lambda setting: setting[0] if is_identifier(setting[1]) else "", text)
+    return set(re.findall(r"(?<![\w.])\d+(?![\w%]|\.\d)", lists))
 
 
 def find_damage(path: Path) -> str:
@@ -261,20 +268,45 @@ def _in_object(mapping: Mapping[str, Any], keys: tuple[str, ...]) -> Iterator[Bl
     if mapping.keys() >= {"images", "annotations"}:
         # COCO's annotations refer to its images by number.
         mapping = {"images": mapping["images"]}
-    if keys == ("dataset",) and all(isinstance(value, dict) and "images" in value for value in mapping.values()):
-        # This is nnU-Net's list of the training cases.
-        yield _of_records((Split.TRAINING,), [{"key_id": key, **record} for key, record in mapping.items()])
+    values = list(mapping.values())
+    if all(isinstance(value, dict) for value in values) and not _has_splits(mapping):
+        # Each case has a record. nnU-Net lists its training cases like this.
+        is_training = keys == ("dataset",) and any("images" in record for record in values)
+        records = [{"key_id": key, **record} for key, record in mapping.items()]
+        yield _of_records((Split.TRAINING,) if is_training else keys, records)
+        mapping = {key: record for key, record in mapping.items() if _is_nested(record.values())}
+    elif not _is_nested(values):
+        # A mapping such as {"case_1": "train"} is a table of two columns.
+        yield Block(keys, [[key, _text(value)] for key, value in mapping.items()], ())
     for key, value in mapping.items():
-        if isinstance(value, str) and value[:1].isalpha() and plain_split_of(key) and not re.search(r"\d", key):
-            # One text may list several names, as in {"test": "a, b"}.
-            yield from _in_json(re.split("[,;]", value), (*keys, key))
+        if isinstance(value, str) and plain_split_of(key) and not re.search(r"\d", key):
+            yield from _in_json(_names_in(value), (*keys, key))
         else:
             yield from _in_json(value, (*keys, key))
 
 
+def _is_nested(values: Iterable[Any]) -> bool:
+    return any(isinstance(value, dict | list) for value in values)
+
+
 def _has_splits(value: Any) -> bool:
-    """Return whether a JSON value is an object with a list under a key such as "train"."""
-    return isinstance(value, dict) and any(split_of(key) and isinstance(own, list) for key, own in value.items())
+    """Return whether a JSON value is an object with a list under a key such as "train", at any depth."""
+    if not isinstance(value, dict):
+        return False
+    return any(split_of(key) or _has_splits(own) for key, own in value.items() if isinstance(own, dict | list))
+
+
+def _names_in(text: str) -> list[str]:
+    """Return the names in a text such as "a, b"; none if it is a count, such as "12 images"."""
+    if re.fullmatch(r"[\d.]+(\s*%.*| +[(a-zA-Z].*)?", text):
+        return []
+    # Otherwise the spaces may belong to names, such as "Patient 7".
+    return re.split(r"[,;\s]+" if _are_alike(text.replace(",", " ").split()) else "[,;]", text)
+
+
+def _are_alike(names: Iterable[str]) -> bool:
+    """Return whether names differ only in their numbers."""
+    return len({re.sub(r"\d+", "0", name) for name in names if name}) == 1
 
 
 def _of_records(keys: tuple[str, ...], records: Sequence[Mapping[str, Any]]) -> Block:
@@ -319,15 +351,22 @@ def _rows(lines: Sequence[str], *, is_table: bool) -> Sequence[Cells]:
     cells = [cell for row in rows for cell in row if cell]
     # Several rows of bare numbers may be names with their classes.
     may_be_names = len(rows) == 1 or lines[0].startswith("[") or any(map(str.isalpha, "".join(cells[:1])))
-    if may_be_names and len({re.sub(r"\d+", "0", cell) for cell in cells}) == 1:
+    if may_be_names and _are_alike(cells):
         return [[cell] for cell in cells]
+    if len(rows) <= len(USED_SPLITS) and all(_is_split(first) and _are_alike(names) for first, *names in rows):
+        # Each line is a heading with its names, as in "test,P01,P02".
+        return [[first, name] for first, *names in rows for name in names]
     return rows
+
+
+def _is_split(cell: str) -> bool:
+    return cell.isalpha() and bool(plain_split_of(cell))
 
 
 def _spaced_cells(line: str) -> list[str]:
     """Split a line at its spaces, but keep a name such as "benign (1).png" or "Patient 7" whole."""
     words = [word.rstrip(",;:") for word in re.split(r"(?:^|\s)#(?:\s|$)", _BULLET.sub("", line))[0].split()]
-    if not words or (words[0].isalpha() and plain_split_of(words[0])):
+    if not words or _is_split(words[0]):
         # The line does not start with a name.
         return words
     ends = (position for position, word in enumerate(words, 1) if re.search(r"\d", word) or _FILE_ENDING.search(word))

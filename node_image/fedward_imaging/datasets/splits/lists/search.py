@@ -25,6 +25,7 @@ from fedward_imaging.datasets.splits.lists.contents import (
     Document,
     UnreadableError,
     json_document,
+    numbers_in,
     read_document,
     table_document,
     words_in,
@@ -374,7 +375,8 @@ class _Search:
     def _is_prose(self, path: Path, text: str = "") -> bool:
         """Return whether a file is a README, a paper or a script, which never stops a site."""
         is_note = format_of(path) in PROSE_ENDINGS or path.name.lower().startswith("readme") or text.startswith("#!")
-        return is_note and not self._is_own(path)
+        is_list = text and split_names.is_plain(title_of(path)) and split_names.mentions_split(title_of(path))
+        return is_note and not (is_list or self._is_own(path))
 
     def _unreadable(self, path: Path) -> Iterator[Source]:
         """Yield a source for a file that cannot be read, if its name promises a split."""
@@ -396,9 +398,8 @@ class _Search:
         if verdict is None:
             return
         words = words_in(re.sub(r"(?m)#.*", "", document.text) if read else document.text)
-        for key, numbers in _NUMBERS_UNDER_KEY.findall(document.text):
-            if plain_split_of(key) in HELD_OUT_SPLITS:
-                words.update(re.findall(r"\d+", numbers))
+        if document.is_foreign:
+            words |= self._listed_numbers(name.name, document.text)
         placed = {position for source, _ in read for position in source.splits}
         named = [found for found in map(self._cases_called, words) if placed.isdisjoint(found)]
         unplaced = frozenset().union(*named) & self._labelled
@@ -407,6 +408,15 @@ class _Search:
         if self._are_most(unplaced) if is_prose else unplaced:
             verdict = Verdict.INCIDENTAL if is_prose or is_output else verdict
             yield Source(path.name, (path,), verdict=verdict, is_own=self._is_own(path), unplaced=unplaced)
+
+    def _listed_numbers(self, title: str, text: str) -> set[str]:
+        """Return the short numbers in a file that are more likely cases than sizes or counts."""
+        numbers = numbers_in(text)
+        named = frozenset().union(*map(self._finder.find, numbers))
+        if split_of(title) or split_names.mentions_split(title) or self._are_most(named):
+            return numbers
+        lists = [items for key, items in _NUMBERS_UNDER_KEY.findall(text) if plain_split_of(key) in HELD_OUT_SPLITS]
+        return set(re.findall(r"\d+", " ".join(lists)))
 
     def _cases_called(self, word: str) -> frozenset[int]:
         """Return the cases of a word in a text of unknown form, unless it only names a folder such as valid/images."""
@@ -481,7 +491,8 @@ def _verdict_of_text(title: str, document: Document) -> Verdict | None:
     if plain_split_of(title) and (document.is_foreign or plain_split_of(title) in HELD_OUT_SPLITS):
         return Verdict.OTHER_FORM
     if splits.isdisjoint(HELD_OUT_SPLITS):
-        return None
+        # A list for training alone would leave out the other cases.
+        return Verdict.OTHER_FORM if splits and document.is_foreign and is_plain_name(title) else None
     has_split_key = any(has_role(word, columns.SPLIT) or has_role(word, columns.PERHAPS_SPLIT) for word in words)
     is_plain = len(splits) > 1 or has_split_key or is_plain_name(title)
     return Verdict.OTHER_FORM if is_plain else Verdict.INCIDENTAL
