@@ -25,7 +25,8 @@ def deal_again(sites: Sites, count: int, folder: Path) -> Sites:
                 patients[_PARTS[part]][patient_of(files["name"])].append(files)
 
     description = json.loads((next(iter(sites.values())) / "dataset.json").read_text())
-    description.pop("patients", None)
+    for key in ("caseTable", "splitFrom", "training", "numTraining"):
+        description.pop(key, None)
     description["patientPattern"] = "^([^_]+)"
     description["validationFold"] = 0
     for number, site in enumerate(dealt.values()):

@@ -28,7 +28,7 @@ class Classes:
     @property
     def tables(self) -> set[Path | None]:
         """The tables that `write_table` copies."""
-        return {self.folder.table, *(case.table for case in self.folder.cases)}
+        return {self.folder.tables.main, *(case.table for case in self.folder.cases)}
 
     def add_to(self, cases: Sequence[Case]) -> list[Case]:
         """Return the cases with their class labels and their rows of the label table added.
@@ -48,11 +48,11 @@ class Classes:
         Several tables are merged into one, with the columns of all.
         """
         lines = {(case.table, line) for case in cases for line in case.lines}
-        if not self.folder.table or not lines:
+        if not self.folder.tables.main or not lines:
             return
         paths = self.tables
-        first, *others = [table for table in self.folder.tables if table.path in paths]
-        dropped = () if with_split else self.folder.columns.get("split", ())
+        first, *others = [table for table in self.folder.tables.read if table.path in paths]
+        dropped = () if with_split else self.folder.tables.columns.get("split", ())
         kept = [index for index, name in enumerate(first.columns) if name not in dropped]
         further = {class_name(name): name for table in others for name in table.columns if name}
         for name in first.columns:

@@ -110,24 +110,17 @@ class CaseTable:
         named_by: for each label that dataset.json does not declare, the cases with a mask or segment of that name.
         declares_order: dataset.json gives the painting order.
         targets: the names of the classification targets; empty for segmentation.
-        has_classes: whether the values of the targets are classes. Statistics count no other values.
-        table: the path of the first table of labels that was read.
-        tables: all tables that were read.
+        tables: which tables were read for the cases, and how.
         case_tables: the paths of the tables that list scans and masks.
-        findings: for each target that comes from a column with several findings in a cell, that column's name.
-        is_table_chosen: the table was chosen by dataset.json or by its file name, and not by its content.
         sources: where the "cases", "classes", "patients" and "split" come from, for `data check` to show.
-        columns: the names of the tables' columns by their use, for `data check` to show.
         unused: the files that are not read, each with the reason.
         may_lack_channels: the dataset is read for a job that accepts cases with missing channels.
         has_distinct_patients: the site declares that cases belong to different patients, unless a source joins them.
         origins: if the dataset is a pool of other datasets, the origin of each case by its name.
         split_files: the lists and tables whose split is followed.
         split_fault: why the dataset's own split cannot be followed.
-        patient_tables: the tables beside a standard layout whose patients the split keeps together.
         absent_names: the names in `split_files` that fit no case.
         ignores_labels: the dataset is read as "unlabelled", without masks and classes.
-        patients_fault: why a table that would have given the cases their patients cannot be used.
         suspicions: the signs of patients that the dataset does not declare, apart from the names of the cases.
     """
 
@@ -145,13 +138,8 @@ class CaseTable:
     named_by: Mapping[str, frozenset[str]] = field(default_factory=dict)
     declares_order: bool = False
     targets: tuple[str, ...] = ()
-    has_classes: bool = False
-    table: Path | None = None
-    tables: tuple[Table, ...] = ()
-    findings: Mapping[str, str] = field(default_factory=dict)
-    is_table_chosen: bool = False
+    tables: TableUse = field(default_factory=TableUse)
     sources: Mapping[str, str] = field(default_factory=dict)
-    columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     unused: Mapping[Path, Unused] = field(default_factory=dict)
     case_tables: tuple[Path, ...] = ()
     may_lack_channels: bool = False
@@ -159,10 +147,8 @@ class CaseTable:
     origins: Mapping[str, Origin] = field(default_factory=dict)
     split_files: tuple[Path, ...] = ()
     split_fault: RefusedError | None = field(default=None, compare=False)
-    patient_tables: tuple[Path, ...] = ()
     absent_names: tuple[str, ...] = ()
     ignores_labels: bool = False
-    patients_fault: RefusedError | None = field(default=None, compare=False)
     suspicions: tuple[Suspicion, ...] = field(default=(), compare=False)
 
     @property

@@ -151,8 +151,8 @@ def find_scan_patients(root: Path, data: Data) -> tuple[dict[Path, str], list[Pa
     for scan, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):
         if has_declared_patient(scan, folder, data):
             by_file |= {path.resolve(): patient for path in scan.image_files}
-    tables = [table.path for table in folder.tables]
-    return by_file, [*tables, *folder.case_tables, *folder.patient_tables]
+    tables = [table.path for table in folder.tables.read]
+    return by_file, [*tables, *folder.case_tables, *folder.tables.of_patients]
 
 
 def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:
@@ -197,5 +197,5 @@ def classes_beside(snapshot: Snapshot) -> CaseTable | None:
     if any(map(is_table, files)) or snapshot.description.targets:
         with suppress(RefusedError):
             table = find_classified(snapshot)
-            return table if table.table or table.description.targets else None
+            return table if table.tables.main or table.description.targets else None
     return None

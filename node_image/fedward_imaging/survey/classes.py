@@ -34,7 +34,7 @@ def shareable_targets(table: CaseTable) -> tuple[str, ...]:
     if table.description.targets:
         return table.targets
     # Nobody has chosen a table that was only found for its columns to be shared.
-    columns = {name: table.findings.get(name, name) for name in table.targets if table.is_table_chosen}
+    columns = {name: table.tables.listed_in.get(name, name) for name in table.targets if table.tables.is_chosen}
     return tuple(name for name, column in columns.items() if _PLAIN_TARGETS.fullmatch(class_name(column)))
 
 
@@ -49,7 +49,7 @@ def without_rare_findings(
     def may_be_named(target: str) -> bool:
         return _may_be_named(_by_class(target, members).get(PRESENT, []), min_cases)
 
-    return tuple(target for target in targets if target not in table.findings or may_be_named(target))
+    return tuple(target for target in targets if target not in table.tables.listed_in or may_be_named(target))
 
 
 def classes_beside_masks(table: CaseTable, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:

@@ -94,7 +94,9 @@ class DeclaredFiles:
         table = replace(table, split_fault=table.split_fault or self.split_fault)
         if table.format in (PAIRS_FORMAT, UNLABELLED):
             # In these layouts, any table can give the patients.
-            table = replace(table, patients_fault=table.patients_fault or self.table_fault)
+            table = replace(
+                table, tables=replace(table.tables, patients_fault=table.tables.patients_fault or self.table_fault)
+            )
         if not self.unopened:
             return table
         message = "tables or lists cannot be opened, so any patients, classes or splits in them are not used"

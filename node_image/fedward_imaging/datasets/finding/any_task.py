@@ -70,7 +70,7 @@ def find_segmented(snapshot: Snapshot) -> CaseTable:
     cause = "the folder has classes but no masks"
     advice = "to classify, set data.targets or add --target"
     # The names of a table's columns stay at the site.
-    remedy = f"{advice} {'COLUMN' if classified.table else FOLDER_TARGET}"
+    remedy = f"{advice} {'COLUMN' if classified.tables.main else FOLDER_TARGET}"
     site_remedy = f"{advice} {shlex.quote(classified.targets[0])}"
     raise OnlyClassesError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, site_remedy)
 
@@ -97,8 +97,8 @@ def _unasked(snapshot: Snapshot, refusal: RefusedError | None = None) -> CaseTab
         return None
     if is_meant:
         return table
-    if table.table:
-        return None if has_masks and not table.is_table_chosen else table
+    if table.tables.main:
+        return None if has_masks and not table.tables.is_chosen else table
     if table.description.targets:
         return table
     return table if _are_folders_classes(table, refusal, has_masks=has_masks) else None

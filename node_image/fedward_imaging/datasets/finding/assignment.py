@@ -76,13 +76,9 @@ def assign(folder: CaseTable, read_rows: RowReader, *, is_standard: bool = False
         cases=tuple(split.cases),
         test_cases=tuple(patients.test_cases),
         targets=tuple(rows.targets),
-        table=tables.main,
-        tables=tables.read,
-        is_table_chosen=tables.is_chosen,
-        columns=_with_split_columns(tables, split, is_ignored=description.split_from == NO_SPLIT),
-        findings=tables.listed_in,
-        patient_tables=tables.of_patients,
-        patients_fault=tables.patients_fault,
+        tables=replace(
+            tables, columns=_with_split_columns(tables, split, is_ignored=description.split_from == NO_SPLIT)
+        ),
         has_distinct_patients=patients.are_distinct,
         suspicions=patients.suspicions,
         split_files=split.files,

@@ -46,5 +46,4 @@ def find_classified(snapshot: Snapshot, targets: Wanted | None = None) -> CaseTa
         cases=tuple(sorted(cases, key=lambda case: case.name)),
         test_cases=tuple(case for case in table.test_cases if case.split == Split.TEST),
         notices=table.notices + notices,
-        has_classes=True,
     )

@@ -294,7 +294,7 @@ class Dataset:
 
     def _check_patients_are_read(self) -> None:
         """Refuse opt-outs while the table of patients is unusable, because they would miss a patient's other scans."""
-        fault = self.table.patients_fault
+        fault = self.table.tables.patients_fault
         if fault is None or not self._has_opt_outs() or any(case.patient for case in self.table.cases):
             return
         cause = "the opt-outs cannot be followed without the table of patients, and "

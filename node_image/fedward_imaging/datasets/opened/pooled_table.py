@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.case_table import CaseTable, Origin
+from fedward_imaging.datasets.case_table import CaseTable, Origin, TableUse
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.checking.colours import COLOURS
 from fedward_imaging.datasets.snapshot import Snapshot
@@ -70,7 +70,7 @@ def pooled_folder(
         # The largest site decides which targets the pool offers.
         snapshot=snapshot.assuming({"targets": list(largest.description.targets)}),
         format=_format(folders),
-        cases=_with_classes_spelt_alike(cases) if largest.has_classes else tuple(cases),
+        cases=_with_classes_spelt_alike(cases) if largest.targets else tuple(cases),
         channels=channels,
         labels={name: largest.labels[own] for own, name in names.items()},
         undrawn=tuple(name for name in names.values() if all(_has(each.undrawn, name) for each in folders)),
@@ -80,9 +80,10 @@ def pooled_folder(
         named_by=_holders(sites, list(names.values())),
         declares_order=largest.declares_order,
         targets=tuple(dict.fromkeys(target for table in folders for target in table.targets)),
-        has_classes=largest.has_classes,
-        findings={target: column for table in folders for target, column in table.findings.items()},
-        is_table_chosen=all(table.is_table_chosen for table in folders),
+        tables=TableUse(
+            is_chosen=all(table.tables.is_chosen for table in folders),
+            listed_in={target: column for table in folders for target, column in table.tables.listed_in.items()},
+        ),
         sources={"cases": f"the folders of {listed(sites)}"},
         may_lack_channels=largest.may_lack_channels,
         origins=origins,

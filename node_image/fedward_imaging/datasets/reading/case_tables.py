@@ -78,6 +78,64 @@ class _Images:
         return found[0] if found else None
 
 
+class _CaseRows:
+    """Collects the files of each case from the rows of tables.
+
+    Attributes:
+        notes: for each scan's file, the cells of its rows that say more about the case than its files and its patient.
+        lost: the rows that name a missing file.
+        telling: the unused columns in which the rows of one scan's masks differ.
+    """
+
+    def __init__(self, description: Description, images: _Images) -> None:
+        self._description = description
+        self._images = images
+        self.entries: dict[object, CaseFiles] = {}
+        self.notes: dict[Path, list[dict[str, str]]] = defaultdict(list)
+        self.lost: list[str] = []
+        self.telling: list[str] = []
+
+    def add_table(self, table: Table, split: Split | None) -> None:
+        """Add the rows of a table, which may be named after a `split`."""
+        positions = _columns(table, self._description)
+        joined: dict[tuple[object, str], list[Row]] = defaultdict(list)
+        for row in table.rows:
+            scan, mask = self._files(table, row, positions)
+            # The mask of a case with several channels stays, even if the channel in its row is missing.
+            if scan is None and not (mask and CHANNEL in positions and row.cells[positions[CHANNEL]]):
+                continue
+            values = ({SPLIT: split} if split else {}) | _values(table, row, positions)
+            channel = channel_of(values.pop(CHANNEL, ""), self._description)
+            label = values.pop(LABEL, "")
+            if (mask and LABEL in positions and not label) or (channel and CASE not in values):
+                raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}', "fill it in")
+            label = "" if label == LABEL_MAP else label
+            key = (values.get(PATIENT), values[CASE]) if channel else scan
+            entry = self.entries.setdefault(key, CaseFiles(values))
+            if entry.values != values:
+                raise table.invalid(f"gives a scan another case, patient or split in line {row.line}", "keep one")
+            entry.cohort = row.cells[positions[SPLIT]] if SPLIT in positions else table.path.stem
+            if scan:
+                self.notes[scan].append({role: row.cells[positions[role]] for role in _NOTES if role in positions})
+            if scan and (channel, scan) not in entry.scans:
+                entry.scans.append((channel, scan))
+            if mask and (label, mask) not in entry.masks:
+                entry.masks.append((label, mask))
+                joined[key, label].append(row)
+        self.telling += _telling_columns(table, positions.values(), list(joined.values()))
+
+    def _files(self, table: Table, row: Row, positions: Mapping[str, int]) -> tuple[Path | None, Path | None]:
+        """Return a row's scan and mask. If its mask is missing, it has neither, or it could pass for healthy."""
+        scan = self._images.only(table, row, positions[IMAGE], is_mask=False)
+        names_mask = bool(columns.class_in(row.cells[positions[MASK]]))
+        mask = self._images.only(table, row, positions[MASK], is_mask=True) if names_mask else None
+        if scan == mask or (names_mask and mask is None):
+            scan = None
+        if scan is None:
+            self.lost.append(f"{table.path.name}, line {row.line}")
+        return scan, mask
+
+
 def tabled_cases(snapshot: Snapshot) -> CaseTable:
     """Return the cases of the tables that dataset.json gives as "caseTable".
 
@@ -90,47 +148,20 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
     images = _Images(description.folder, snapshot.images)
     paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
     is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
-    entries: dict[object, CaseFiles] = {}
-    notes: dict[Path, list[dict[str, str]]] = defaultdict(list)
-    lost = []
-    telling: list[str] = []
+    found_rows = _CaseRows(description, images)
     for path in paths:
         table = table_in(snapshot, path, [MASK, description.mask_column or MASK, *description.columns.values()])
-        positions = _columns(table, description)
-        split = table_split(description.folder, path) if is_one_per_split else None
-        joined: dict[tuple[Path, str], dict[Path, Row]] = defaultdict(dict)
-        for row in table.rows:
-            scan = images.only(table, row, positions[IMAGE], is_mask=False)
-            has_mask = bool(columns.class_in(row.cells[positions[MASK]]))
-            mask = images.only(table, row, positions[MASK], is_mask=True) if has_mask else None
-            if scan is None or scan == mask or (has_mask and mask is None):
-                lost.append(f"{path.name}, line {row.line}")
-                continue
-            values = ({SPLIT: split} if split else {}) | _values(table, row, positions)
-            channel = channel_of(values.pop(CHANNEL, ""), description)
-            label = values.pop(LABEL, "")
-            if (mask and LABEL in positions and not label) or (channel and CASE not in values):
-                raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}', "fill it in")
-            label = "" if label == LABEL_MAP else label
-            entry = entries.setdefault((values.get(PATIENT), values[CASE]) if channel else scan, CaseFiles(values))
-            if entry.values != values:
-                raise table.invalid(f"gives a scan another case, patient or split in line {row.line}", "keep one")
-            entry.cohort = row.cells[positions[SPLIT]] if SPLIT in positions else path.stem
-            notes[scan].append({role: row.cells[positions[role]] for role in _NOTES if role in positions})
-            if (channel, scan) not in entry.scans:
-                entry.scans.append((channel, scan))
-            if mask and (label, mask) not in entry.masks:
-                entry.masks.append((label, mask))
-                joined[entry.scans[0][1], label][mask] = row
-        telling += _telling_columns(table, positions.values(), [list(rows.values()) for rows in joined.values()])
+        found_rows.add_table(table, table_split(description.folder, path) if is_one_per_split else None)
+    entries = [entry for entry in found_rows.entries.values() if entry.scans]
+    notes = found_rows.notes
     if not entries:
         raise table.invalid("has no row whose image and mask are in the folder", "give their paths from the table")
-    found = list_cases(snapshot, description, list(entries.values()))
+    found = list_cases(snapshot, description, entries)
     cases = [_with_notes(case, [row for path in case.image_files for row in notes[path]]) for case in found.cases]
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
-    notices = finding_about(lost, Code.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
+    notices = finding_about(found_rows.lost, Code.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
     notices += _shared_mask_notices(found.cases)
-    telling = list(dict.fromkeys(telling))
+    telling = list(dict.fromkeys(found_rows.telling))
     notices += finding_about(
         [case.name for case in found.cases if telling and len(mask_files(case)) > max(len(case.masks), 1)],
         Code.LABELS_ASSUMED,

@@ -84,7 +84,7 @@ def check_consent_in_workbooks(folder: CaseTable) -> None:
 
     Text tables, such as CSV, get the same check when the opt-outs are read.
     """
-    for table in folder.tables:
+    for table in folder.tables.read:
         is_workbook = table.path.suffix.lower() not in TABLES
         if is_workbook and (dissent := dissent_in([(row.line, row.cells) for row in (table.header, *table.rows)])):
             raise unconsented(table.path, dissent)

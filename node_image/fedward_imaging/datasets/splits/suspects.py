@@ -164,7 +164,7 @@ def _categories(folder: CaseTable, *, may_use_classes: bool) -> set[frozenset[in
     keys: list[tuple[int, Hashable]] = []
     if may_use_classes:
         keys += [(position, each) for position, case in enumerate(folder.cases) for each in case.classes.items()]
-    for table in folder.tables:
+    for table in folder.tables.read:
         origins = [column for column, name in enumerate(table.columns) if _ORIGIN_COLUMN.search(caseless(name))]
         cells: Mapping[int, Sequence[str]] = {row.line: row.cells for row in table.rows} if origins else {}
         for position, case in enumerate(folder.cases):

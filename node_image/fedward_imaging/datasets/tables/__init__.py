@@ -1,9 +1,9 @@
 """Read the tables that give scans their classes: find the files, recognise the columns, and match rows to scans.
 
-The result is `rows.Rows`, from `discovery.class_source.find_classes` or, without classes, from `other_tables`.
+The result is `rows.Rows`, from `finding.classes.find_classes` or, without classes, from `other_tables`.
 
-1. `table_search` finds the candidates, and `table` parses each once.
-2. `discovery.class_source` chooses the source of the classes. The first of these takes precedence:
+1. `table_search` finds the candidates, and `parsing.table` parses each once.
+2. `finding.classes` chooses the source of the classes. The first of these takes precedence:
 
    - the tables that "labelTable" in dataset.json names;
    - {class} in "scanPath", or the folders that "classFolders" names;

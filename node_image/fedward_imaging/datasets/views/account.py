@@ -125,8 +125,8 @@ def account_of(folder: CaseTable, data: Data, shown: Case | None = None) -> Acco
     uses |= dict.fromkeys(_files_of(filter(folder.is_unclassified, folder.cases)), Unused.NO_CLASS)
     uses |= _uses_of([case for case in folder.cases if not folder.is_unclassified(case)])
     uses |= {path: Role.DECLARATION for case in folder.cases for path in case.legend_files}
-    uses |= {table.path: Role.TABLE for table in folder.tables}
-    uses |= dict.fromkeys(folder.case_tables + folder.patient_tables, Role.TABLE)
+    uses |= {table.path: Role.TABLE for table in folder.tables.read}
+    uses |= dict.fromkeys(folder.case_tables + folder.tables.of_patients, Role.TABLE)
     uses |= dict.fromkeys(filter(None, [folder.description.path]), Role.DECLARATION)
     uses |= {path: Role.DECLARATION for path in folder.split_files if uses.get(path) is not Role.TABLE}
     uses |= {path: Role.OPT_OUTS for path in files if path not in uses and may_be_opt_out_list(path.relative_to(root))}
@@ -134,7 +134,9 @@ def account_of(folder: CaseTable, data: Data, shown: Case | None = None) -> Acco
     sources = {"patients": describe_patients(folder, data), "split": split}
     given = {topic: f"from {folder.sources[topic]}" for topic in ("cases", "classes") if topic in folder.sources}
     given |= {topic: folder.sources[topic] for topic in ("slices", "grid") if topic in folder.sources}
-    return Account(_groups(root, files, uses), given | sources, folder.columns, _example(root, shown), _paths(folder))
+    return Account(
+        _groups(root, files, uses), given | sources, folder.tables.columns, _example(root, shown), _paths(folder)
+    )
 
 
 def account_of_inputs(
@@ -207,7 +209,7 @@ def _paths(table: CaseTable) -> dict[str, Any]:
         return {key: description.document[key] for key in ("scanPath", "maskPath") if key in description.document}
     if table.has_masks:
         cases = [case for case in table.cases if case.label or case.masks]
-    elif table.table:
+    elif table.tables.main:
         cases = [replace(case, classes={}) for case in table.cases if case.images]
     else:
         cases = [replace(case, classes={CLASS: name}) for case in table.cases for name in case.classes.values()]

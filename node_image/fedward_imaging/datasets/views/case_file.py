@@ -172,8 +172,8 @@ class _ClassCells:
     def __init__(self, table: CaseTable, *, with_targets: bool) -> None:
         self._description = table.description
         self._targets = table.targets
-        self._tables = {each.path: (each, {row.line: row for row in each.rows}) for each in table.tables}
-        uses = (names for use, names in table.columns.items() if use in columns.CLASS_USES)
+        self._tables = {each.path: (each, {row.line: row for row in each.rows}) for each in table.tables.read}
+        uses = (names for use, names in table.tables.columns.items() if use in columns.CLASS_USES)
         self.headings = [name for names in uses for name in names] if table.targets and with_targets else []
         if clash := [name for name in self.headings if is_case_column(name)]:
             cause = "a target is named like a column of the table of cases"
@@ -211,7 +211,7 @@ def _description(table: CaseTable, *, has_targets: bool) -> dict[str, Any]:
     document |= {"caseTable": CASE_FILE, "splitFrom": CASE_FILE}
     if has_targets:
         document["labelTable"] = CASE_FILE
-    elif table.targets and not table.table and description.scan_paths:
+    elif table.targets and not table.tables.main and description.scan_paths:
         # Like the pattern's {class}, this takes precedence over any table.
         document["classFolders"] = sorted({name for case in table.cases for name in case.classes.values()})
     if table.has_distinct_patients:

@@ -195,7 +195,7 @@ def _classes(dataset: Dataset, target: str, classes: Sequence[str]) -> Iterator[
         return
     advice = [f"The model's classes are {_names(classes)}. The dataset's are {_names(own)}."]
     table = dataset.table
-    if table.tables:
+    if table.tables.read:
         advice.append("Choose the model's class for each in dataset.json, or write null to leave its cases out:")
         advice.append("  " + setting("cellValues", _cell_values(table, target, spare, _choice(classes))))
     else:

@@ -47,6 +47,30 @@ def test_the_file_declares_the_same_table_and_draw_for_each_documented_form(tmp_
     assert after.dataset.table.labels == before.dataset.table.labels
 
 
+def test_a_case_keeps_its_mask_if_the_channel_in_that_row_is_deleted(tmp_path):
+    written = case_file_of(check(FORMS["nnunet"].write(tmp_path), None))
+    (tmp_path / "cases.csv").write_bytes(written.content)
+    (tmp_path / "dataset.json").write_text(json.dumps(written.description))
+    (tmp_path / "imagesTr/P01_0000.nii.gz").unlink()
+
+    case = open_dataset(tmp_path, Selection.for_check()).declared()[0]
+
+    assert [path.name for path in case.files] == ["P01_0001.nii.gz", "P01.nii.gz"]
+
+
+def test_the_row_of_a_deleted_scan_does_not_pass_to_its_namesake(tmp_path):
+    pictures(tmp_path, [f"{kind}/{number}.png" for kind in ("benign", "malignant") for number in range(3)])
+    written = case_file_of(check(tmp_path))
+    (tmp_path / "cases.csv").write_bytes(written.content)
+    (tmp_path / "dataset.json").write_text(json.dumps(written.description))
+    (tmp_path / "benign/0.png").unlink()
+
+    cases = check(tmp_path).dataset.declared()
+
+    assert [case.classes["dx"] for case in cases] == [case.files[0].parent.name for case in cases]
+    assert len(cases) == 5
+
+
 @pytest.fixture
 def study(tmp_path):
     root = pictures(tmp_path / "study", [f"{number:03}.png" for number in range(8)])

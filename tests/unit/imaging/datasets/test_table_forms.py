@@ -122,7 +122,7 @@ def test_listing_columns_as_classes_does_not_evade_the_hospitals_targets(images)
 def test_a_table_that_contradicts_the_folders_is_read_whether_or_not_the_classes_are_listed(tmp_path):
     pictures(tmp_path, [f"{KINDS[n // 4]}/e{n:02}.png" for n in NUMBERS])
     one_hot(tmp_path / "truth.csv")
-    assert find_classified(tmp_path, DX).table == find_classified(tmp_path, {"dx": KINDS}).table is not None
+    assert find_classified(tmp_path, DX).tables.main == find_classified(tmp_path, {"dx": KINDS}).tables.main is not None
 
 
 @pytest.mark.parametrize("header", ["image,findings", "Bild,findings", "Study,2024\nimage,findings"])
