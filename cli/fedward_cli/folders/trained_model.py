@@ -234,9 +234,9 @@ def _find(path: Path) -> TrainedModel:
     sizes = recover_size_range(plan, run.out)
     # The plan was fixed before validation chose the smallest sizes.
     has_description = bool(sized_regions(plan)) and (run.bundle / DESCRIPTION).is_file()
-    thresholds = _open_bundle(run.bundle).thresholds if has_description else {}
+    smallest = _open_bundle(run.bundle).thresholds if has_description else {}
     channel = read_grid_channel(run.bundle)
-    return TrainedModel(plan, run.model, run, thresholds=thresholds, grid_channel=channel, image_size_range=sizes)
+    return TrainedModel(plan, run.model, run, thresholds=smallest, grid_channel=channel, image_size_range=sizes)
 
 
 def _has_plan(run: Folder) -> bool:
