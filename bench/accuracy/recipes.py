@@ -17,7 +17,7 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate, pairwise, product
 from pathlib import Path
@@ -57,6 +57,8 @@ DEALS = {
     "many": (8,) * 13,
     "unequal": (44, 16, 12, 8, 7, 7, 4, 4, 2),
     _EXTERNAL: (20, 20, 20),
+    "three": (64, 28, 12),
+    "thirty": (26, 10, 8, 6, *(3,) * 6, *(2,) * 16, *(1,) * 4),
 }
 """The training cases of each site. They are dealt in the order of the real hospitals, so that the sites differ."""
 _FEDERATIONS = ("few", "many", "unequal")
@@ -173,7 +175,7 @@ class Study:
 
     def dice(self, deal: str, settings: Settings) -> float:
         """Return the mean Dice of the validation patients, and train for it unless an earlier run has."""
-        plan = self._plan(DEALS[deal], settings)
+        plan = self.plan(DEALS[deal], settings)
         described = plan.model_dump(mode="json", include={"seed", "model", "training", "aggregation"})
         described |= {"rounds": plan.rounds.count, "sites": DEALS[deal]}
         described |= {each.name: each.model_dump() for each in plan.privacy.filters}
@@ -181,11 +183,11 @@ class Study:
         path = self._out / f"{self.name}-{deal}-{digest[:12]}.json"
         if not path.exists():
             started = time.process_time()
-            scores = self._train_and_score(plan, deal)
+            scores = self.train_and_score(plan, deal)
             path.write_text(json.dumps(described | {"dice": scores, "seconds": time.process_time() - started}))
         return fmean(json.loads(path.read_text())["dice"])
 
-    def _plan(self, sizes: Sequence[int], settings: Settings) -> Plan:
+    def plan(self, sizes: Sequence[int], settings: Settings) -> Plan:
         sites = {}
         for number, size in enumerate(sizes):
             cases = round(size / (1 - _VALIDATION_FRACTION))
@@ -198,7 +200,8 @@ class Study:
         job, _ = configured(FederatedJob.model_validate(document | {"spec": draft.spec}), sites, has_gpu=False)
         return resolve(job, {name: {} for name in sites}, None, "example.org")
 
-    def _train_and_score(self, plan: Plan, deal: str) -> list[float]:
+    def train_and_score(self, plan: Plan, deal: str, train: Callable[..., torch.nn.Module] = federate) -> list[float]:
+        """Return the Dice of each validation patient. `train` has the arguments of `federate`."""
         splits = [load_cases([hospital], plan, 1, self._cache) for hospital in self._hospitals]
         scored = [
             ((number, patient), item)
@@ -215,7 +218,7 @@ class Study:
         # oneDNN costs so small a DynUNet more time than it saves.
         torch.backends.mkldnn.enabled = has_slice_network(plan)  # type: ignore[assignment]
         with tempfile.TemporaryDirectory() as scratch:
-            network = federate(plan, sites, Path(scratch))
+            network = train(plan, sites, Path(scratch))
         scores = defaultdict(list)
         for patient, item in scored:
             scores[patient].append(score_case(network, item(), plan)["dice"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -79,10 +79,12 @@ def train_round(
     source: Path,
     out: Path,
     healthy: Collection[str] = (),
+    upload: Callable[[Sequence[Update]], Sequence[Update]] = list,
 ) -> None:
     """Train the model in the folder `source` for one round at these sites, and write the next model into `out`.
 
-    `healthy` names the sites that have announced that they have no findings.
+    `healthy` names the sites that have announced that they have no findings. `upload` turns the sites' updates into
+    those that the aggregator reads.
     """
     model = TensorFile(source / "model")
     before = model.tensors()
@@ -104,7 +106,7 @@ def train_round(
     moments = [f"moment-{place}" for place, _ in enumerate(initial_moments(rule))]
     earlier = [TensorFile(source / name) for name in moments if number > 1]
     current = rule.in_round(number, rounds) if isinstance(rule, FedAvgM) else rule
-    aggregate(current, updates, model, earlier, out / "model", [out / name for name in moments])
+    aggregate(current, upload(updates), model, earlier, out / "model", [out / name for name in moments])
 
 
 def load_model(network: torch.nn.Module, folder: Path) -> torch.nn.Module:

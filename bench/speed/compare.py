@@ -1,5 +1,8 @@
 """Measure NVIDIA FLARE and Flower beside Fedward: `python -m bench compare [SITESxMEGABYTES]... [FRAMEWORK]...`.
 
+`python -m bench compare link [SITESxMEGABYTES]...` gives the hub's port 100 Mbit/s for each site in each direction, and
+compares a masked round in `int8` with FLARE's default round.
+
 Each gets an environment from PyPI in FEDWARD_BENCH_ENVIRONMENTS, and runs in Linux namespaces that have no network but
 loopback and leave no process behind.
 """
@@ -29,10 +32,15 @@ FRAMEWORKS = {
 """Title and requirement, by the function in `bench.speed.frameworks.drivers`."""
 ENVIRONMENTS = Path(os.environ.get("FEDWARD_BENCH_ENVIRONMENTS", "out/bench-environments")).absolute()
 PAIRS = 3
+LINK_MBPS = 100
 ISOLATED = ("unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 
 
 def rows(*arguments: str) -> Iterator[Row]:
+    if arguments[:1] == ("link",):
+        for size in arguments[1:] or ["3x100"]:
+            yield from _rows_over_link(size)
+        return
     names = [each for each in arguments if each in FRAMEWORKS] or list(FRAMEWORKS)
     sizes = [each for each in arguments if each not in FRAMEWORKS] or ["2x1", "8x100"]
     for size in sizes:
@@ -53,7 +61,7 @@ def _rows_of_size(names: list[str], size: str) -> Iterator[Row]:
 
     if {"fedward", "flare"} <= runs.keys():
         title = f"round, {sites} sites x {megabytes} MB, to NVIDIA FLARE"
-        yield from paired(title, partial(round_seconds, "fedward"), partial(round_seconds, "flare"), 0.5, PAIRS)
+        yield from paired(title, partial(round_seconds, "fedward"), partial(round_seconds, "flare"), None, PAIRS)
     for name in names:
         if not runs[name]:
             round_seconds(name)
@@ -62,6 +70,19 @@ def _rows_of_size(names: list[str], size: str) -> Iterator[Row]:
         yield Row("    server memory", memory / 1e9, "GB")
         if not math.isnan(cpu):
             yield Row("    server's CPU time for a round", cpu, "s")
+
+
+def _rows_over_link(size: str) -> Iterator[Row]:
+    sites, megabytes = size.split("x")
+
+    def round_seconds(name: str, requirement: str | None) -> float:
+        seconds, _, _ = _measure(name, _install(requirement), sites, megabytes, LINK_MBPS)
+        print(f"{name}: {seconds:.3g} s", file=sys.stderr, flush=True)
+        return seconds
+
+    masked = partial(round_seconds, "fedward_masked", None)
+    flare = partial(round_seconds, "flare", FRAMEWORKS["flare"][1])
+    yield from paired(f"masked int8 round, {sites} x {megabytes} MB, to NVIDIA FLARE", masked, flare, 0.4, PAIRS)
 
 
 def _install(requirement: str | None) -> Path:
@@ -76,7 +97,7 @@ def _install(requirement: str | None) -> Path:
     return folder / "bin"
 
 
-def _measure(name: str, programs: Path, sites: str, megabytes: str) -> list[float]:
+def _measure(name: str, programs: Path, sites: str, megabytes: str, link_mbps: int = 0) -> list[float]:
     with tempfile.TemporaryDirectory(prefix="fedward-bench-") as folder:
         environment = {
             "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
@@ -90,6 +111,7 @@ def _measure(name: str, programs: Path, sites: str, megabytes: str) -> list[floa
             "BENCH_FOLDER": folder,
             "BENCH_SITES": sites,
             "BENCH_MEGABYTES": megabytes,
+            "BENCH_LINK_MBPS": str(link_mbps),
         }
         command = [*ISOLATED, sys.executable, "-m", "bench.speed.frameworks.drivers", name]
         return json.loads(subprocess.check_output(command, env=environment, timeout=1800))

@@ -2,6 +2,7 @@
 
 `python -m bench duration hours` counts the passes and bytes of four federations, and measures the preprocessing of
 one made-up CT. `python -m bench duration measured` runs a job of a few minutes, and needs an otherwise idle machine.
+`python -m bench duration masking` estimates what masks add to the job at three hospitals with 44 CTs each.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import numpy as np
 from bench import Row
 from bench.commands import FEDWARD
 from bench.speed import large_scans
-from bench.speed.liver import LIVER_CT, automatic_plan, liver_statistics
+from bench.speed.liver import CASES, LIVER_CT, automatic_plan, liver_statistics
 from bench.speed.made_up_studies import write_volumes
 from fedward_autoconfig.estimate.costs import GPU, ONE_CORE, case_footprint
 from fedward_autoconfig.estimate.phases import Phase, SiteEstimate, estimate_site, job_phases
@@ -27,6 +28,7 @@ from fedward_cli.jobs.automatic import sourceless_spec
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_operator.hub.duration import measured_seconds
+from fedward_protocol.narrow_words import MAX_SITES
 from fedward_protocol.plan.transport import MAX_TRANSFERS
 from fedward_server import events
 from fedward_server.connections import Connections
@@ -43,7 +45,7 @@ _HOUR = 3600
 
 
 def rows(*parts: str) -> Iterator[Row]:
-    known = {"hours": hours, "measured": measured}
+    known = {"hours": hours, "measured": measured, "masking": masking}
     if not known.keys() >= set(parts):
         sys.exit(__doc__)
     for part in parts or known:
@@ -74,7 +76,8 @@ def hours(folder: Path) -> Iterator[Row]:
         yield Row("  all but the training steps", others_s / _HOUR, "h", 2.5 if has_targets else None)
         if len(cases) <= MAX_TRANSFERS:
             yield Row("  until the first score", largest.first_score_s / _HOUR, "h", 1 if has_targets else None)
-        yield Row("  a site's bytes in a round", (largest.traffic.up + largest.traffic.down) / 1e6, "MB", 160)
+        most_mb = 100 if len(cases) <= MAX_SITES else 160
+        yield Row("  a site's bytes in a round", (largest.traffic.up + largest.traffic.down) / 1e6, "MB", most_mb)
         for count, site in dict(zip(cases, sites, strict=True)).items():
             gpu_s = sum(site.phases[phase] for phase in _ON_THE_GPU)
             yield Row(f"  share in which the GPU computes, at {count} CTs", 100 * gpu_s / job_s, "%")
@@ -92,6 +95,23 @@ def _estimates(cases: Sequence[int], case_s: float) -> list[SiteEstimate]:
         at_once = GPU.scans_at_once(case_footprint(plan, statistics))
         estimates.append(replace(site, costs=replace(site.costs, preparation_s=case_s / at_once)))
     return estimates
+
+
+def masking(_: Path) -> Iterator[Row]:
+    statistics = liver_statistics(CASES)
+    uploads = []
+    for title, is_masked in ("plain", False), ("masked", True):
+        given = {"data": {"dataset": "liver", "testFraction": _TEST_FRACTION}, "aggregation": {"secure": is_masked}}
+        plan = automatic_plan(dict.fromkeys(("north", "south", "east"), statistics), given)
+        site = estimate_site(plan, statistics, GPU, min_cases=_MIN_CASES)
+        assert site is not None
+        assert site.traffic is not None
+        uploads.append(site.traffic.up)
+        gpu_share = sum(site.phases[phase] for phase in _ON_THE_GPU) / site.seconds
+        yield Row(f"{title}, estimated: whole job", site.seconds / _HOUR, "h")
+        yield Row("  upload in a round", site.traffic.up / 1e6, "MB")
+        yield Row("  share in which the GPU computes", 100 * gpu_share, "%", 85, at_least=True)
+    yield Row("masked upload, to the plain one", uploads[1] / uploads[0], "x", 2.1)
 
 
 def measured(folder: Path) -> Iterator[Row]:

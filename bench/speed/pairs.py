@@ -11,7 +11,7 @@ PAIRS = 7
 
 
 def paired(
-    title: str, measure: Callable[[], float], baseline: Callable[[], float], target: float, pairs: int = PAIRS
+    title: str, measure: Callable[[], float], baseline: Callable[[], float], target: float | None, pairs: int = PAIRS
 ) -> Iterator[Row]:
     """Measure both in turn, and yield the median of their ratios and its extremes."""
     ratios = [measure() / baseline() for _ in range(pairs)]

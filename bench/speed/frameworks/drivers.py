@@ -25,6 +25,9 @@ from fedward_protocol.pki import Authority, Identity
 HERE = Path(__file__).parent
 LOG = FOLDER / "log"
 PORT = 8000
+FLARE_PORT = 8002
+LINK_MBPS = int(os.environ["BENCH_LINK_MBPS"])
+"""The speed of each site's link; 0 for no limit."""
 FLOWER_PROJECT = """
 [project]
 name = "bench"
@@ -49,8 +52,9 @@ root-certificates = "{FOLDER}/ca.crt"
 started = []
 
 
-def fedward():
-    run = Processes(write_job(FOLDER, SITES, ROUNDS, HERE / "fedward_site.py"))
+def fedward(**spec):
+    run = Processes(write_job(FOLDER, SITES, ROUNDS, HERE / "fedward_site.py", **spec))
+    limit_link(run.addresses.aggregator.rpartition(":")[2])
     start(*run.commands.initialise().argv).wait()
     aggregator = start(*run.commands.aggregator().argv)
     for site in run.plan.sites:
@@ -59,7 +63,12 @@ def fedward():
     return lambda: family(aggregator.pid)
 
 
+def fedward_masked():
+    return fedward(aggregation={"algorithm": "FedAvg", "secure": True}, transport={"encoding": "int8"})
+
+
 def flare():
+    limit_link(FLARE_PORT)
     start("python", HERE / "flare_job.py")
     return lambda: [pid for pid in family(os.getpid()) if b"nvflare.private.fed.app.server" in command_line(pid)]
 
@@ -88,6 +97,19 @@ def flower_legacy():
     for _ in range(SITES):
         start("python", HERE / "flower_legacy.py", "site")
     return lambda: family(server.pid)
+
+
+def limit_link(port):
+    """Give the server's port the speed of all sites' links together, in each direction."""
+    if not LINK_MBPS:
+        return
+    commands = ["qdisc add dev lo root handle 1: htb"]
+    for number, direction in enumerate(("sport", "dport"), start=1):
+        commands.append(f"class add dev lo parent 1: classid 1:{number} htb rate {SITES * LINK_MBPS}mbit quantum 65536")
+        match = f"protocol ip u32 match ip {direction} {port} 0xffff"
+        commands.append(f"filter add dev lo parent 1: {match} flowid 1:{number}")
+    for command in commands:
+        subprocess.run(["tc", *command.split()], check=True)
 
 
 def start(*command):
@@ -153,7 +175,7 @@ def cpu_of_round(spent_at):
 def main():
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     STAMPS.touch()
-    drivers = {driver.__name__: driver for driver in (fedward, flare, flower, flower_legacy)}
+    drivers = {driver.__name__: driver for driver in (fedward, fedward_masked, flare, flower, flower_legacy)}
     list_server = drivers[sys.argv[1]]()
     memory = 0
     spent, spent_at = defaultdict(float), {}
