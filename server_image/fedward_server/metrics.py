@@ -173,8 +173,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
 
 def _score_samples(state: JobState) -> Iterator[Sample]:
     plan = state.plan
-    task = plan.model.built_in_task
-    has_mixed_scores = task and task.has_regions and presence_names(plan.data.region_names)
+    has_mixed_scores = plan.model.is_built_in and presence_names(plan.data.region_names)
     for metric, value in state.scores.items():
         yield "metric", (metric,), value
         if has_mixed_scores and may_be_mixed(metric, state.scores):

@@ -12,7 +12,7 @@ from fedward_protocol.datasets.classes import class_name
 
 def with_own_class_orders(result: Result, out: Path) -> Result:
     """Mark the targets whose classes the local run in `out` has listed. Only an automatic job can leave them out."""
-    if result.classification is None or result.fetched:
+    if result.decision_rule is None or result.fetched:
         return result
     configuration = read_configuration(out)
     if configuration is None:
@@ -24,8 +24,8 @@ def with_own_class_orders(result: Result, out: Path) -> Result:
 
 def with_given_orders(result: Result, names: Collection[str] | None = None) -> Result:
     """Mark the targets with these names, or else all of them."""
-    rule = result.classification
-    if rule is None:
+    rule = result.decision_rule
+    if rule is None or result.task is None:
         return result
     targets = tuple(
         target.model_copy(update={"is_order_given": True})
@@ -33,4 +33,4 @@ def with_given_orders(result: Result, names: Collection[str] | None = None) -> R
         else target
         for target in rule.targets
     )
-    return result.model_copy(update={"classification": rule.model_copy(update={"targets": targets})})
+    return result.model_copy(update={result.task.name: rule.model_copy(update={"targets": targets})})

@@ -474,6 +474,11 @@ class Result(Record):
         return self.segmentation.surface_tolerance if self.segmentation else None
 
     @property
+    def resized_shape(self) -> tuple[int, ...] | None:
+        """The size to which a built-in segmentation resizes 2D images; None for any other model."""
+        return self.segmentation.resized_shape if self.segmentation else None
+
+    @property
     def is_brats(self) -> bool:
         """Whether the regions are those of BraTS. Without a record of the task, only the metrics show it."""
         if self.segmentation:

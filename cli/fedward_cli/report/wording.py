@@ -100,8 +100,8 @@ def _unit(metric: str, result: Result) -> str:
     is_resized = holds_everywhere(Trait.DISTANCES_IN_RESIZED_PIXELS)
     is_in_pixels = is_resized or holds_everywhere(Trait.DISTANCES_IN_PIXELS)
     unit = unit_of(metric, may_lack_spacing=may_lack_spacing, is_in_pixels=is_in_pixels)
-    if unit == "px" and is_resized and result.segmentation and result.segmentation.resized_shape:
-        return f"px of {' × '.join(map(str, result.segmentation.resized_shape))}"
+    if unit == "px" and is_resized and result.resized_shape:
+        return f"px of {' × '.join(map(str, result.resized_shape))}"
     return unit
 
 
