@@ -34,7 +34,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.plan.model import GIVEN_MASKS
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.splits import Split
-from fedward_protocol.tasks import SEGMENTATION
+from fedward_protocol.tasks import task_of_job
 from fedward_protocol.text import listed
 
 _SETTINGS_OF_SCORES = {
@@ -88,7 +88,7 @@ def masks_job(
 
 
 def _settings_of(run: Run) -> dict[str, Any]:
-    if run.plan is None or run.plan.model.built_in_task is not SEGMENTATION:
+    if run.plan is None or not run.result.regions:
         raise InputError(f"--patients-of {run.folder}: is no local run of the built-in segmentation")
     settings = run.plan.model_dump(mode="json", by_alias=True, include=_SETTINGS_OF_SCORES, exclude_none=True)
     return settings | {"data": settings["data"] | {"dataset": "data"}}
@@ -109,10 +109,11 @@ def _held_out_by(run: Run, folders: Mapping[str, Path]) -> dict[str, set[str]]:
 
 def _settings_from_data(folders: Mapping[str, Path]) -> dict[str, Any]:
     """Choose the channels and regions as an automatic job does."""
+    task = task_of_job(None, has_targets=False)
     statistics = {}
     for site, folder in folders.items():
         try:
-            surveyed = survey(folder, task=SEGMENTATION, threads=reading_threads(), min_cases=1, is_external=True)
+            surveyed = survey(folder, task=task, threads=reading_threads(), min_cases=1, is_external=True)
         except RefusedError as error:
             raise InputError(f"{site}: {error}") from error
         if surveyed.statistics is None:
