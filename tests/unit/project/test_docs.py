@@ -173,7 +173,8 @@ def test_the_index_and_the_menu_list_every_page():
 
 
 def test_the_files_of_the_tour_through_one_round_exist():
-    _, _, tour = (ROOT / "docs/explanation/architecture.md").read_text("utf-8").partition("## Read the source code")
+    _, _, rest = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("### Read the source code")
+    tour, _, _ = rest.partition("\n## ")
     paths = re.findall(r"`([\w/]+\.py)`", tour)
     assert len(paths) > 20
     assert [path for path in paths if not (ROOT / path).is_file()] == []
