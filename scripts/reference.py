@@ -55,17 +55,29 @@ PLANNED_FIELDS = (
 )
 """The fields of a job that exist for its plan to fill in. The reference folds them away, with the fields below them."""
 UNEXPANDED_FIELDS = {
-    "FederatedJob status": ("repeated", "duration", "choices", "dataWarnings", "outlook", "sites", "conditions"),
+    "FederatedJob status": ("duration", "choices", "dataWarnings", "outlook", "sites", "conditions"),
     "FederatedSite status": ("conditions",),
-    "SitePolicy status": (
-        "datasets[].declaredSplit",
-        "datasets[].optOuts",
-        "datasets[].lastStatistics",
-        "datasets[].size",
-        "conditions",
-    ),
+    "SitePolicy status": ("datasets[].declaredSplit", "datasets[].optOuts", "conditions"),
 }
 """Objects that only operators write, by section. The reference leaves their inner fields to `kubectl explain`."""
+BOOKKEEPING_FIELDS = {
+    "FederatedJob status": ("observedGeneration", "jobUid", "repeated", "replacements", "stalledSince"),
+    "FederatedSite status": ("observedGeneration",),
+    "SitePolicy status": (
+        "observedGeneration",
+        "datasets[].basis",
+        "datasets[].lastStatistics",
+        "datasets[].size",
+        "datasets[].content",
+        "inheritsRules",
+    ),
+}
+"""Fields that operators keep for themselves, by section. The reference leaves them out, like deprecated ones."""
+SHARED_NOTES = {
+    "Your own MONAI bundle ignores it": "Your own MONAI bundle ignores these fields",
+    "A change restarts running trainers": "A change of these fields restarts running trainers",
+}
+"""Sentences that many fields have, each with the sentence that lists those fields below the table instead."""
 
 _FIELD_HEADER = ("field", "type", "meaning")
 _MIN_REPEATED = 3
@@ -96,7 +108,10 @@ def _cell(text: str) -> str:
 def _resources() -> Iterator[str]:
     yield "# Custom resources"
     yield "All have `apiVersion: fedward.io/v1alpha1`. A required field is required only where its parent is set."
-    yield "For a status object whose fields are not listed, ask the cluster: `kubectl explain fjob.status.duration`."
+    yield (
+        "The cluster also describes the deprecated fields, and the parts of a status that are not listed here: "
+        "`kubectl explain fjob.status.duration`."
+    )
     listed: dict[Rows, tuple[str, str]] = {}
     for kind in KINDS:
         spec = definition(kind)["spec"]
@@ -113,9 +128,11 @@ def _resources() -> Iterator[str]:
             rows = {row[0].strip("`"): row for row in _fields(schema["properties"][part], "")}
             for path in UNEXPANDED_FIELDS.get(heading, ()):
                 _take(rows, _fields_below(path, rows))
+            _take(rows, BOOKKEEPING_FIELDS.get(heading, ()))
+            _take(rows, [name for name, row in rows.items() if row[-1].startswith("Deprecated")])
             _link_repeated(rows, heading, listed)
             _merge_inherited(rows)
-            deprecated = _take(rows, [name for name, row in rows.items() if row[-1].startswith("Deprecated")])
+            noted = {note: _remove_note(rows, note) for note in SHARED_NOTES}
             planned = []
             if (kind.name, part) == ("FederatedJob", "spec"):
                 usual = ", ".join(rows[name][0] for name in USUAL_FIELDS)
@@ -124,7 +141,9 @@ def _resources() -> Iterator[str]:
                 planned = _take(rows, PLANNED_FIELDS)
             yield _table(_FIELD_HEADER, list(rows.values()))
             yield _folded("Fields that the plan fills in", planned)
-            yield _folded("Deprecated fields", deprecated)
+            for note, fields in noted.items():
+                if fields:
+                    yield f"{SHARED_NOTES[note]}: {', '.join(fields)}."
 
 
 def _fields_below(path: str, rows: dict[str, tuple[str, ...]]) -> list[str]:
@@ -165,6 +184,16 @@ def _merge_inherited(rows: dict[str, tuple[str, ...]]) -> None:
     names = ", ".join(f"`{name.rpartition('.')[2]}`" for name in inherited)
     field, kind, meaning = rows["datasets[].privacy"]
     rows["datasets[].privacy"] = (field, kind, f"{meaning}. These fields are as in `privacy`: {names}")
+
+
+def _remove_note(rows: dict[str, tuple[str, ...]], note: str) -> list[str]:
+    """Remove a sentence from the rows that have it, and return their fields."""
+    fields = []
+    for name, (field, kind, meaning) in rows.items():
+        if f". {note}" in meaning:
+            rows[name] = (field, kind, meaning.replace(f". {note}", ""))
+            fields.append(field)
+    return fields
 
 
 def _take(rows: dict[str, tuple[str, ...]], fields: Sequence[str]) -> list[tuple[str, ...]]:
