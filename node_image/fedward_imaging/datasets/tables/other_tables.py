@@ -66,7 +66,7 @@ def read_without_labels(snapshot: Snapshot, cases: Sequence[Case]) -> Rows:
     rows = _read_first_about_scans(candidates, index, description, may_name_few=candidates.are_chosen)
     used = {table.path for table in rows.tables.read} if rows.patients else set()
     has_patients = any(case.patient for case in rows.cases)
-    stated = []
+    stated: list[Stated[str]] = []
     findings = list(rows.findings)
     for table in (table for table in candidates.tables if table.path not in used):
         try:
