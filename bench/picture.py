@@ -14,8 +14,8 @@ import numpy as np
 from matplotlib.figure import Figure
 from PIL import Image
 
-from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.segmentation import scores
 
 COLOURS = ("#e69f00", "#56b4e9")
@@ -24,7 +24,7 @@ RANKS = {"worst": 0, "lower quartile": 0.25, "median": 0.5, "upper quartile": 0.
 
 def draw(tests: Path, predictions: Path, out: Path) -> None:
     """Draw the worst case, the quartiles and the best; a volume in the sagittal slice with the most labelled voxels."""
-    labels = [case.label.path for case in find_cases(Snapshot.take(tests)).cases]
+    labels = [case.label.path for case in open_dataset(tests, Selection()).table.cases]
     cases = sorted(((read(path), read(predictions / path.name)) for path in labels), key=lambda case: dice(*case))
     figure = Figure(figsize=(9, 2.1), layout="constrained")
     for axes, (rank, share) in zip(figure.subplots(1, len(RANKS)), RANKS.items(), strict=True):

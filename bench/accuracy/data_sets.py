@@ -14,8 +14,8 @@ from scipy import ndimage
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 
 TEST_SHARE = 0.25
 SHARES = {"north": 124, "south": 51, "east": 29, "west": 15}
@@ -47,7 +47,7 @@ def with_patients(source: Path, folder: Path) -> Path:
     document = json.loads((source / "dataset.json").read_bytes())
     if document.get("name") == "Hippocampus":
         # Its cases 2k - 1 and 2k appear to be the two sides of one person, which the dataset does not declare.
-        names = [case.name for case in find_cases(Snapshot.take(source)).cases]
+        names = [case.name for case in open_dataset(source, Selection()).table.cases]
         document["patients"] = {name: f"person-{(int(name[-3:]) + 1) // 2}" for name in names}
         source = shutil.copytree(source, folder / "source", copy_function=shutil.copyfile)
         (source / "dataset.json").write_text(json.dumps(document))

@@ -26,8 +26,8 @@ from bench.accuracy.hospitals import FEDERATED, read_plan, test_images
 from bench.accuracy.scorer import read
 from bench.commands import FEDWARD
 from fedward_imaging.datasets.checking.colours import colour_index
-from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.io.reading import read_file
 from fedward_imaging.samples import evenly
 from fedward_imaging.segmentation.scores import dice
@@ -86,7 +86,7 @@ def of_run(run: Path, data: Path, source: Path) -> Iterator[Row]:
     results = []
     for name, test in tests.items():
         has_trained = name in plan.training_sites or len(tests) == 1  # one collection is dealt to all sites
-        for case in find_cases(Snapshot.take(test)).cases:
+        for case in open_dataset(test, Selection()).table.cases:
             masks = read(case.label.path), read(found / f"{name}-{case.label.path.name}")
             results.append(result_of(table[f"{name}-{case.name}"], *masks, has_trained=has_trained))
     yield from of_results([each for each in results if each])
@@ -137,7 +137,7 @@ def write_other_kinds(kinds: Sequence[Path], plan: Plan, folder: Path) -> Iterat
         paths = [
             path
             for site in sorted(kind.glob("*/"))
-            for case in find_cases(Snapshot.take(site)).cases
+            for case in open_dataset(site, Selection()).table.cases
             for path in case.image_files
         ]
         for number, path in enumerate(evenly(paths, SCANS_OF_EACH_KIND)):

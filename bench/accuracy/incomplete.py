@@ -20,8 +20,8 @@ from bench.accuracy.data_sets import DATA_SETS, Sites
 from bench.accuracy.hospitals import FEDERATED, Arm, dice_of, is_among, mean, result_of, test_images
 from bench.accuracy.scorer import read
 from bench.accuracy.spoiling import mask_files, write_mask
-from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 
 _STEP = 3
 _LACKING_SITE = "du"
@@ -55,7 +55,7 @@ def _without_sequence(sites: Sites, folder: Path, complete: float) -> Iterator[R
     lacking = changed_copy(sites[_LACKING_SITE], folder / "lacking-data", remove)
     dice = mean(result_of("lacking", Arm({**sites, _LACKING_SITE: lacking}), folder, sites)["dice"])
     yield Row(f"without {_LACKING_CHANNEL} at one hospital", dice, "", complete - 0.02, at_least=True)
-    for number, channel in enumerate(find_cases(Snapshot.take(lacking)).channels):
+    for number, channel in enumerate(open_dataset(lacking, Selection()).table.channels):
         images = test_images(sites, folder / f"test-images-without-{channel}")
         for path in images.glob(f"*_{number:04}.*"):
             path.unlink()
@@ -77,7 +77,7 @@ def changed_copy(site: Path, copy: Path, change: Callable[[Path], None]) -> Path
 def skip_slices(site: Path) -> None:
     """Keep every third slice of each case's masks, from a random first one, and declare that."""
     random = np.random.default_rng(0)
-    for case in find_cases(Snapshot.take(site)).cases:
+    for case in open_dataset(site, Selection()).table.cases:
         first = random.integers(_STEP)
         for path in mask_files(case).values():
             mask = read(path)
@@ -88,5 +88,5 @@ def skip_slices(site: Path) -> None:
 
 def remove_channel(site: Path, channel: str) -> None:
     """Delete each case's file of a channel."""
-    for case in find_cases(Snapshot.take(site)).cases:
+    for case in open_dataset(site, Selection()).table.cases:
         case.images[channel].path.unlink()

@@ -33,8 +33,8 @@ from bench.commands import FEDWARD, cpu_seconds
 from bench.reading import cases_by_split
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE
-from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.pretrained import MOBILENET_V3
 
 NNUNET = "nnunet"
@@ -230,7 +230,7 @@ def _train_nnunet(size: Size, sites: Sites, test: Path, folder: Path) -> None:
         "device": size.device,
         "training": [],
         "validation": [],
-        "test": [files_of(case) for case in find_cases(Snapshot.take(test)).cases],
+        "test": [files_of(case) for case in open_dataset(test, Selection()).table.cases],
     }
     for site in sites.values():
         for part, cases in cases_by_split(site, DATA, seed=0).items():

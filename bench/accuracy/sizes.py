@@ -30,8 +30,8 @@ from bench.accuracy.data_sets import files_of, hospitals_in
 from bench.accuracy.simulation import federate, load_model
 from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
-from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.segmentation.networks import build_network
 from fedward_imaging.survey import survey
@@ -127,7 +127,7 @@ def _sources(data: Path) -> list[_Source]:
     by_patient: dict[str, list[tuple[Path, Path]]] = {}
     for hospital in hospitals_in(data):
         pattern = json.loads((hospital / "dataset.json").read_bytes()).get("patientPattern", "(.*)")
-        for case in find_cases(Snapshot.take(hospital)).cases:
+        for case in open_dataset(hospital, Selection()).table.cases:
             files = files_of(case)
             patient = f"{hospital.name}-{re.findall(pattern, case.name)[0]}"
             by_patient.setdefault(patient, []).append((Path(files["image"]), Path(files["label"])))

@@ -14,8 +14,8 @@ from scipy import ndimage
 
 from bench.accuracy.scorer import read
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 
 REPLACED = "replaced"
 _REPLACED_SHARE = 0.05
@@ -43,7 +43,7 @@ FAULTS: Mapping[str, Callable[[np.ndarray], np.ndarray]] = {
 
 def spoil_masks(site: Path, fault: str) -> list[str]:
     """Change a site's masks, and return the cases that got those of another case."""
-    cases = find_cases(Snapshot.take(site)).cases
+    cases = open_dataset(site, Selection()).table.cases
     if fault != REPLACED:
         for path in (path for case in cases for path in mask_files(case).values()):
             write_mask(path, FAULTS[fault](read(path)))

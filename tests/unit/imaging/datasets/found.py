@@ -1,20 +1,22 @@
-"""Read a folder's table of cases, without the steps that exclude or check some."""
+"""Open a folder for a task, and return its table of cases."""
 
-from fedward_imaging.datasets.finding import any_task, classified, masked
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.plan import Data
+from fedward_protocol.tasks import TASKS
+
+
+def table_of(root, layout, task=None, targets=None):
+    return open_dataset(root, Selection(Data(dataset="site", format=layout), task=task, targets=targets)).table
 
 
 def find_cases(root, layout="auto"):
-    return masked.find_cases(Snapshot.take(root, layout))
-
-
-def find_segmented(root, layout="auto"):
-    return any_task.find_segmented(Snapshot.take(root, layout))
+    return table_of(root, layout, TASKS["segmentation"])
 
 
 def find_classified(root, targets=None, layout="auto"):
-    return classified.find_classified(Snapshot.take(root, layout), targets)
+    return table_of(root, layout, TASKS["classification"], targets)
 
 
 def find_any(root, layout="auto"):
-    return any_task.find_any(Snapshot.take(root, layout))
+    return table_of(root, layout)

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.unit.imaging.datasets.found import find_any, find_classified, find_segmented
+from tests.unit.imaging.datasets.found import find_any, find_cases, find_classified
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, offers, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
 
@@ -126,7 +126,7 @@ def test_the_offered_pattern_of_patients_fits_the_names(tmp_path, name):
     assert (survey(tmp_path).patients, warnings_of(tmp_path)) == (6, {})
 
 
-@pytest.mark.parametrize("find", [find_any, find_segmented])
+@pytest.mark.parametrize("find", [find_any, find_cases])
 @pytest.mark.parametrize(("key", "value"), [("patientPattern", "^(P)"), ("patientFolder", 5)])
 def test_a_fault_of_the_description_is_named_beside_folders_of_classes(tmp_path, find, key, value):
     declare(lay_out(tmp_path, "ill/a{n}.png|well/b{n}.png", ""), **{key: value})
