@@ -364,7 +364,7 @@ def _check_consent(workbook: Path) -> None:
 
 
 def _check_exclusions(suspect: Suspect) -> None:
-    """Refuse a list of excluded cases whose names cannot be read. `unread.search` compares them with the cases."""
+    """Refuse a list of excluded cases whose names cannot be read. `unread` compares them with the cases."""
     path = suspect.path
     if not suspect.is_certain:
         _check_opens(path, Reason.MALFORMED, f"a file that looks like {suspect.kind}")
