@@ -14,6 +14,7 @@ from fedward_operator.api.typed_dicts import FederatedJobStatusDict
 from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 from fedward_operator.reasons import GPU_NEEDED, SETTINGS_DOUBTFUL, WARNINGS_FOUND
+from fedward_protocol.findings import SENTENCES
 
 POLL_S = 2.0
 
@@ -124,4 +125,7 @@ def hub_warnings(status: FederatedJobStatusDict) -> Iterator[tuple[str, str]]:
         if reason in (SETTINGS_DOUBTFUL, GPU_NEEDED) or has_unusual_updates:
             yield reason, f"warning: {message}"
         elif reason == WARNINGS_FOUND:
-            yield reason, f"warning: the sites' data: {message}; docs/reference/troubleshooting.md explains each code"
+            codes = [record["code"] for record in status.get("dataWarnings") or ()]
+            meanings = [f"{code} means that {SENTENCES[code]}" for code in codes if code in SENTENCES]
+            parts = [message, *meanings, "docs/reference/troubleshooting.md says what to check"]
+            yield reason, f"warning: the sites' data: {'; '.join(parts)}"

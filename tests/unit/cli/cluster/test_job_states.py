@@ -85,6 +85,14 @@ def test_the_hubs_warnings_are_shown_before_anybody_approves(warning):
     assert text.count("of 2 sites") == 1
 
 
+def test_the_code_of_a_data_warning_is_explained():
+    warned = job(condition("DatasetsValid", "True", "WarningsFound", "north: LabelMapEmpty 9, Invented 1"))
+    warned["status"]["dataWarnings"] = [{"code": code, "sites": ["north"]} for code in ("LabelMapEmpty", "Invented")]
+    text = " ".join(shown(of_job(warned)).split())
+    assert "a mask contains only background" in text
+    assert "Invented 1" in text
+
+
 def test_a_hospital_sees_a_shortage_of_disk_before_it_approves():
     found = stored(UNSIGNED, Turn())
     found["status"]["disk"] = {"shortage": "the scans need 60 GiB"}
