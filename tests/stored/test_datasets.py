@@ -39,7 +39,8 @@ def read(root):
     rows = []
     for placed in dataset.check(lambda folder: [Checked(case, image_digest=case.name) for case in folder.cases]).cases:
         files = [path.relative_to(root).as_posix() for path in placed.case.files]
-        rows.append([placed.case.name, files, placed.patient, placed.split])
+        # The release had no name for the split of an unused case.
+        rows.append([placed.case.name, files, placed.patient, placed.split if placed.split.is_used else ""])
     return rows
 
 

@@ -1,5 +1,6 @@
 """What a hospital declares holds on every path into its dataset."""
 
+import csv
 import json
 import shutil
 from dataclasses import replace
@@ -67,9 +68,9 @@ def data_check(root):
 
 def data_split(root):
     part, test = split_dataset(root, root.parent / "sites", sites=1).parts.values()
-    listed = json.loads((part.folder / "split.json").read_text())
+    rows = csv.DictReader((part.folder / "cases.csv").read_text(encoding="utf-8-sig").splitlines())
     copied = {path.name.removesuffix(".nii.gz") for path in part.folder.rglob("*.nii.gz")}
-    validation = set(listed["validation"])
+    validation = {row["case"] for row in rows if row["split"] == "validation"}
     return {"training": copied - validation, "validation": validation, "test": set(test.cases)}
 
 
