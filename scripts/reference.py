@@ -279,6 +279,7 @@ def _parameter(parameter: Any) -> tuple[str, ...]:
 def _python() -> Iterator[str]:
     yield "# Python API"
     yield "[Training programs](../how-to/training-programs.md) import `fedward`."
+    yield "If a call is wrong, or the site's data do not allow it, a `RefusedError` names the cause."
     yield "`fedward_cli.api` starts and reads runs, and applies their models."
     yield "Only what this manual names is offered to programs. Every other module is internal."
     for name in MODULES:
@@ -309,9 +310,11 @@ def _signature(name: str, function: Any) -> str:
 
 
 def _docstring(text: str) -> Iterator[str]:
-    """Turn sections such as `Args:` into lists."""
+    """Turn sections such as `Args:` into lists, and leave out the refusals, which state their own cause."""
     for block in text.split("\n\n"):
         title, _, body = block.partition("\n")
+        if title == "Raises:" and re.findall(r"(?m)^    (\w+):", body) == ["RefusedError"]:
+            continue
         if title in ("Args:", "Attributes:", "Returns:", "Raises:", "Yields:"):
             yield f"**{title}**"
             items = (" ".join(item.split()) for item in re.split(r"\n(?=\S)", textwrap.dedent(body)))
