@@ -169,10 +169,10 @@ class _Job:
                 break
 
         # These plans weigh each site by its cases.
-        sent = [
-            MaskedUpdate(each.values, numbers, int(each.weight), (), secagg.rounding_stream(plan, each.site, number))
-            for each in updates
-        ]
+        sent = []
+        for update in updates:
+            rounding = secagg.rounding_stream(update.values, layout, update.site, number)
+            sent.append(MaskedUpdate(update.values, numbers, int(update.weight), (), rounding))
         self.total_weight = sum(update.weight for update in updates)
         aliases = unsent_aliases(layout, plan.model)
         mean = {}

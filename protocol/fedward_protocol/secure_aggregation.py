@@ -20,6 +20,7 @@ draws its masks from a seed of 32 bits, which a hub can try out.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import math
 import secrets
@@ -231,9 +232,17 @@ class Mask:
         return np.frombuffer(stream.update(bytes(4 * (skipped + count))), "<u4")[skipped:]
 
 
-def rounding_stream(plan: Plan, site: str, round_number: int) -> Mask:
-    """Return the random numbers that round a site's narrow words. They are no secret, and a rerun gets the same."""
-    return Mask(derive(f"{plan.seed}/{site}/{round_number}".encode(), b"rounding"))
+def rounding_stream(update: BlockSource, model: Layout, site: str, round_number: int) -> Mask:
+    """Return the random numbers that round the narrow words of a site's filtered update.
+
+    They must be secret: a hub that knew where only one site can round up would read that site's values from the sum.
+    They follow from the update, so that a rerun gives the same model, and the ε of its noise covers them.
+    """
+    digest = hashlib.sha256(f"{site}/{round_number}\n".encode())
+    for name, start, stop in blocks(model):
+        if not is_statistic(name):
+            digest.update(np.ascontiguousarray(update.read(name, start, stop)).data)
+    return Mask(derive(digest.digest(), b"rounding"))
 
 
 def mask_weight(weight: float, masks: Iterable[Mask]) -> bytes:

@@ -116,7 +116,7 @@ class MaskedUpdate:
     Its values are 32-bit integers, which are stored as if they were fp32. Narrow ones have an empty lower half.
 
     Attributes:
-        rounding: The random numbers that round narrow words.
+        rounding: The random numbers that round narrow words; None if there are none.
         omitted: The tensors that the hub does not read. Omit them together with their masks: masked zeros would let a
             hub that names them to all sites but one read that site's values.
         report: None in the fixed encoding, which has `samples` and `weight` instead.
@@ -127,7 +127,7 @@ class MaskedUpdate:
     numbers: secagg.FixedPoint
     cases: int
     masks: Sequence[secagg.Mask]
-    rounding: secagg.Mask
+    rounding: secagg.Mask | None
     omitted: frozenset[str] = frozenset()
     report: MaskingReport | None = None
     spans: Mapping[str, range] = field(default_factory=dict)
@@ -154,6 +154,7 @@ class MaskedUpdate:
         first = self.numbers.word(name, start)
         is_narrow = name in self.numbers.compaction.narrow
         if is_narrow:
+            assert self.rounding is not None, "narrow words are rounded"
             self.rounding.round_to_upper_half(words, first)
         secagg.apply_masks(self.masks, words, first, is_narrow=is_narrow)
         return secagg.within_span(words.view("<f4"), start, self.spans.get(name))
@@ -279,7 +280,7 @@ class Masking:
             compaction=compaction,
         )
         masks = site.masks(header.model_digest, step)
-        rounding = secagg.rounding_stream(plan, token.site, header.round)
+        rounding = secagg.rounding_stream(update, model, token.site, header.round) if compaction.narrow else None
         omitted = frozenset(step.aliases) | compaction.tied | compaction.unchanged
         if not is_adaptive:
             return MaskedUpdate(update, numbers, cases, masks, rounding, omitted)

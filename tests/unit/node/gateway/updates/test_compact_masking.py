@@ -1,5 +1,6 @@
 """What a compaction reveals about a site and about one patient, and that its narrow words cannot overflow."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
@@ -93,6 +94,27 @@ async def test_a_crafted_tensor_shows_one_patient_at_a_site_unless_the_update_ha
     assert answers == {(False, False), (True, True)}
 
 
+async def test_the_hub_cannot_predict_which_values_a_site_rounds_up(opened):
+    """In a wide range, a sum is zero except where a site rounds up. Known places would show that site's values."""
+    opened.compaction = Compaction(narrow={"layer": 0})
+    await opened.agree()
+    tenth_of_a_step = 8 * 1024 / SAMPLES[SITE] * len(SITES) / 2**15 / 10
+
+    def rounded_up(first_value):
+        update = usual(frozen=first_value) | {"layer": np.full(SIZE, tenth_of_a_step, "f4")}
+        write_tensors(opened.folder / "plain", update)
+        plain = TensorFile(opened.folder / "plain")
+        header = pb.UpdateHeader(job=JOB, round=1, samples=SAMPLES[SITE], model_digest=MODEL)
+        masked = opened.sites[SITE].mask(opened.token(SITE), opened.plan, header, plain, plain.layout)
+        return replace(masked, masks=()).read("layer", 0, SIZE).view(np.uint32) != 0
+
+    real = rounded_up(0.001)
+    guessed = rounded_up(0.002)
+    assert real.mean() == pytest.approx(0.1, abs=0.01)
+    assert real[guessed].mean() == pytest.approx(0.1, abs=0.03)
+    assert np.array_equal(rounded_up(0.001), real)
+
+
 async def test_a_site_with_another_compaction_shares_no_masks_with_the_others(opened):
     opened.compaction = Compaction()
     opened.compactions = {site: Compaction(narrow={"layer": 0}) for site in SITES if site != SITE}
@@ -136,7 +158,7 @@ def narrow_mean(folder, nsites, value):
     total = np.zeros(SIZE, np.uint32)
     for site in plan.sites:
         with (folder / "sent").open("wb") as file:
-            masked = MaskedUpdate(update, numbers, 1024, (), rounding_stream(plan, site, 1))
+            masked = MaskedUpdate(update, numbers, 1024, (), rounding_stream(update, layout, site, 1))
             write_packed(file, masked, layout, "fp32", {"w"})
         total += PackedFile(folder / "sent", layout).read("w", 0, SIZE).view(np.uint32)
     return numbers.decode("w", total, 1024 * nsites)
