@@ -44,6 +44,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import BlockSource, Layout, Values
+from fedward_protocol.tied_tensors import read_aliases
 from fedward_protocol.wire import federation_pb2 as pb
 
 Step = pb.MaskingStep
@@ -292,9 +293,10 @@ class Masking:
         if not shared_noise.settings_of(plan):
             report = replace(report, norm=_round_to_power_of_two(norm_of(update, model, weight_names(model))))
             peaks = secagg.largest_changes(update, model)
+            is_asked_again = bool(compaction) and not _is_first_compaction(path, step, model)
             if state.repeat < secagg.MAX_REPEATS and (missing := numbers.missing_bits(peaks, cases)):
                 report = replace(report, weight="", missing_bits=missing)
-            elif not numbers.fits_compaction(update, model, peaks, cases):
+            elif is_asked_again or not numbers.fits_compaction(update, model, peaks, cases):
                 report = replace(report, weight="", needs_full_encoding=True)
         spans = secagg.sent_spans(plan, model, header.round)
         return MaskedUpdate(update, numbers, cases, masks, rounding, omitted, report, spans)
@@ -369,6 +371,23 @@ def _check_compaction(plan: Plan, step: pb.MaskingStep) -> None:
     else:
         return
     raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"the hub asks for compact updates {problem}")
+
+
+def _is_first_compaction(secrets_path: Path, step: pb.MaskingStep, model: Layout) -> bool:
+    """Record a round's first compaction with its ranges, and return whether the step has the same.
+
+    Trainers resend an update in each attempt, so answers to other ranges would show each tensor's largest change. The
+    file outlives the job's secrets, which the hub can have deleted.
+    """
+    path = secrets_path.parent.with_suffix(".compactions")
+    terms = json.dumps([list(step.exponents), read_aliases(model)], sort_keys=True).encode()
+    digest = hashlib.sha256(terms + secagg.Compaction.read(step.compaction).canonical()).hexdigest()
+    first: dict[str, str] = json.loads(path.read_bytes()) if path.exists() else {}
+    key = str(step.round)
+    if key not in first:
+        first[key] = digest
+        write_file(path, json.dumps(first))
+    return first[key] == digest
 
 
 def _check_repeat(plan: Plan, step: pb.MaskingStep, before: _Round) -> None:

@@ -115,6 +115,26 @@ async def test_the_hub_cannot_predict_which_values_a_site_rounds_up(opened):
     assert np.array_equal(rounded_up(0.001), real)
 
 
+async def test_further_attempts_cannot_search_for_the_largest_change_of_an_update(opened):
+    async def needs_full_encoding(compaction):
+        opened.attempt += 1
+        opened.compaction = compaction
+        await opened.agree()
+        return send(opened, usual())[0].masking.needs_full_encoding
+
+    assert not await needs_full_encoding(COMPACT)
+    opened.sites[SITE].forget(opened.plan.job.uid)  # as the hub can have it done
+    # The update fits all of these, so the answers say nothing about it.
+    assert await needs_full_encoding(replace(COMPACT, narrow={"layer": 11}))
+    assert await needs_full_encoding(replace(COMPACT, unchanged=frozenset()))
+    opened.ranges = {SITE: [4] * len(NAMES)}
+    assert await needs_full_encoding(COMPACT)
+    assert not await needs_full_encoding(Compaction())
+    # A resumed job asks the same again, and so gets the same model.
+    opened.ranges = {}
+    assert not await needs_full_encoding(COMPACT)
+
+
 async def test_a_site_with_another_compaction_shares_no_masks_with_the_others(opened):
     opened.compaction = Compaction()
     opened.compactions = {site: Compaction(narrow={"layer": 0}) for site in SITES if site != SITE}
