@@ -71,6 +71,7 @@ class Round:
         self.weights, self.reports = {}, {}
         self.aliases = {}
         self.compaction, self.compactions = FULL, {}
+        self.changes = None
         self.standings = {}
         self.sites = {site: Masking(folder / site, self.certify(site, self.authority)) for site in SITES}
         self.model = folder / "model.safetensors"
@@ -125,7 +126,8 @@ class Round:
 
     def unmasked(self, submitted):
         rules = events.MASKING_RULES if self.encoding == Step.ADAPTIVE else events.MaskingRules.OWN_SHARES
-        masking = state.Masking(0.0, rules=rules, repeat=self.repeat)
+        is_compact = self.changes is not None
+        masking = state.Masking(0.0, rules=rules, repeat=self.repeat, changes=self.changes, tries_compaction=is_compact)
         for step, posts in self.posts.items():
             for site, data in posts.items():
                 masking = masking.add(events.MaskingPosted(at=0.0, site=site, step=step, data=data))

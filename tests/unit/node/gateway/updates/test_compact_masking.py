@@ -20,6 +20,7 @@ from fedward_protocol.secure_aggregation import Compaction, FixedPoint, largest_
 from fedward_protocol.tensors import Layout, TensorFile, write_tensors
 from fedward_protocol.tied_tensors import header_with_aliases
 from fedward_protocol.wire import federation_pb2 as pb
+from fedward_server.events import Changes
 
 INT8 = PLAN.model_copy(update={"transport": Transport(encoding="int8")})
 SIZE = 20_000
@@ -133,6 +134,22 @@ async def test_further_attempts_cannot_search_for_the_largest_change_of_an_updat
     # A resumed job asks the same again, and so gets the same model.
     opened.ranges = {}
     assert not await needs_full_encoding(COMPACT)
+
+
+async def test_narrow_masks_cancel_out_when_a_site_is_lost_after_it_has_shared_its_keys(opened):
+    write_tensors(opened.model, dict.fromkeys(NAMES, np.ones(SIZE, "f4")))
+    opened.changes = Changes(ranges=(-3, None, -3))
+    opened.compaction = Compaction(unchanged=frozenset({"frozen"}), narrow={"alias": 6, "layer": 6})
+    opened.update_of = lambda site: usual(SITES.index(site))
+    await opened.agree()
+    submitted = {site: opened.submit(site) for site in SITES if site != "north"}
+    await opened.unmask(submitted)
+
+    weights = [SAMPLES[site] for site in submitted]
+    expected = np.average([opened.update_of(site)["layer"] for site in submitted], axis=0, weights=weights)
+    step = 2**-3 * len(SITES) / 2**15 * 1024 / sum(weights)
+    mean = opened.unmasked(submitted).read("layer", 0, SIZE)
+    np.testing.assert_allclose(mean, expected, rtol=0, atol=len(submitted) * step)
 
 
 async def test_a_site_with_another_compaction_shares_no_masks_with_the_others(opened):
