@@ -198,7 +198,8 @@ def _notes(
     if silent := [site for site, counts in released.items() if not counts]:
         yield (
             f"The numbers of {listed(silent)} are only those of the scores. A hospital sends no others with noise or "
-            "a budget, before version 0.13, or if its patients differ by only a few from those of an earlier job."
+            "a budget, in a job that was planned for version 0.12, or if its patients differ by only a few from "
+            "those of an earlier job."
         )
     if any(each.patients is None for counts in released.values() for each in counts):
         yield (

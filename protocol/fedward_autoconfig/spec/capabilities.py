@@ -49,6 +49,9 @@ class Capability(Enum):
         Release(0, 13), "a classifier whose last model is final", "keepsLastModel", is_in_jobs=False
     )
     SMALLEST_SIZES = Requirement(Release(0, 13), "a smallest size of positive scans", "data.smallestSizes")
+    COUNTS_AND_SIZES = Requirement(
+        Release(0, 13), "numbers of patients and marked sizes", "sendsCountsAndSizes", is_in_jobs=False
+    )
 
 
 @dataclass(frozen=True, slots=True)

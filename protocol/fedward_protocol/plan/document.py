@@ -81,6 +81,11 @@ class Plan(Frozen):
     """The jobs that are known to have trained `model.initial`, the newest first."""
     keeps_last_model: bool = Field(False, exclude_if=lambda value: not value)
     """Whether a later model is preferred whatever its score. Only absent sites can then make an earlier one final."""
+    sends_counts_and_sizes: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether sites send their numbers of patients, and a segmentation's marked sizes, as far as their policies allow.
+
+    The review of a plan without it has listed neither, so its approval covers neither.
+    """
     _stored: bytes | None = PrivateAttr(None)
 
     @model_validator(mode="after")

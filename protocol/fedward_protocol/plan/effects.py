@@ -89,6 +89,7 @@ EFFECTS: Mapping[str, Effect] = {
     "seed": Effect(Disclosure.NONE, SplitEffect.TEST, method=False),
     "activeDeadlineS": _TRAINING,
     "keepsLastModel": _TRAINING,
+    "sendsCountsAndSizes": Effect(Disclosure.IF_ON, method=False),
     # A continued job keeps the split of its ancestors.
     "ancestors": Effect(Disclosure.ANY, SplitEffect.CASES, method=False),
     "model.task": Effect(Disclosure.ANY, SplitEffect.CASES),

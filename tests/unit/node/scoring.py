@@ -24,6 +24,7 @@ def new_job(site, epsilon=None, *, classifies=True, rounds=1, every=1, regions=N
         "data": Data(dataset="brats", test_fraction=0.2, targets=targets, regions=regions),
         "rounds": Rounds(count=rounds, quorum=1, deadline_s=60, grace_s=0),
         "evaluation": Evaluation(metric="auc" if classifies else "dice", every=every, noise=noise),
+        "sends_counts_and_sizes": True,
     }
     site.plan = site.plan.model_copy(update=changes)
 

@@ -230,7 +230,7 @@ class Allowance:
 
     def sized_regions(self, plan: Plan) -> tuple[str, ...]:
         """Return the regions of a segmentation whose histograms of marked sizes may leave."""
-        regions = sized_regions(plan)
+        regions = sized_regions(plan) if plan.sends_counts_and_sizes else ()
         allows_more_than_means = self.has_exact_scores and self.has_moments and self.most_metrics > 0
         return regions if allows_more_than_means and len(regions) <= self.most_classes else ()
 
@@ -309,6 +309,8 @@ class Allowance:
 
 
 def _counted(plan: Plan, limits: EvaluationLimits) -> tuple[Characteristic, ...]:
+    if not plan.sends_counts_and_sizes:
+        return ()
     columns = _listed_subgroups(plan, limits)
     # A policy that withholds the histograms withholds the classes' sizes with them.
     classes = len(scored_classes(plan.data.targets or ()))

@@ -62,6 +62,7 @@ OTHER_VALUES = {
     "training.largestComponent": ["wt"],
     "training.predictionChecks": True,
     "training.coarseProfile": True,
+    "sendsCountsAndSizes": True,
     "training.penalties": [1],
     "evaluation.maxMetrics": 100,
     "evaluation.externalSites": ["west"],

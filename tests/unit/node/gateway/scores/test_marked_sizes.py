@@ -165,6 +165,14 @@ async def test_no_sizes_leave_where_only_noisy_scores_may(site, epsilon, token):
     assert not left.summaries.marked_sizes
 
 
+async def test_no_sizes_leave_in_a_job_whose_review_has_not_listed_them(site):
+    new_job(site, classifies=False, regions=REGIONS)
+    site.plan = site.plan.model_copy(update={"sends_counts_and_sizes": False})
+    left = await released(site, sent(site, ILL, [0] * 9))
+    assert left.metrics
+    assert not left.summaries.marked_sizes
+
+
 async def test_only_the_jobs_regions_leave_and_are_audited(site):
     new_job(site, classifies=False, regions=REGIONS)
     test = sent(site, ILL, [0] * 9, smallest=20)

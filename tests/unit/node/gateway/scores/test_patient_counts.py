@@ -121,6 +121,12 @@ async def test_nothing_leaves_in_a_job_with_noisy_scores(site):
     assert await leaving(site, counts(test=(20, 10, 10))) == {}
 
 
+async def test_nothing_leaves_in_a_job_whose_review_has_not_listed_the_counts(site):
+    new_job(site)
+    site.plan = site.plan.model_copy(update={"sends_counts_and_sizes": False})
+    assert await leaving(site, counts(test=(20, 10, 10))) == {}
+
+
 async def test_secure_aggregation_hides_the_training_patients(site):
     new_job(site)
     rounds = site.plan.rounds.model_copy(update={"quorum": 3})
