@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from fedward_cli.records.scores import UNBOUNDED, RocCurve, Score, Split
@@ -16,6 +16,7 @@ from fedward_protocol.scores.marked_sizes import (
     SCAN_AUC,
     SCAN_SENSITIVITY,
     SCAN_SPECIFICITY,
+    share_of_unknown_sizes,
     size_at,
     threshold_of,
 )
@@ -70,9 +71,11 @@ class ScanScores:
         histograms = list(by_site.values())
         if auc := roc.auc_interval(histograms):
             cases = sum(each.positive.cases + each.negative.cases for each in histograms)
-            yield Score(
-                metric=SCAN_AUC, cases=cases, binning_error=roc.binning_error(histograms), **asdict(auc), **fields
-            )
+            unknown = share_of_unknown_sizes(histograms)
+            if auc.high is not None:
+                auc = replace(auc, high=min(1.0, auc.high + unknown))
+            binning_error = roc.binning_error(histograms) + unknown
+            yield Score(metric=SCAN_AUC, cases=cases, binning_error=binning_error, **asdict(auc), **fields)
 
         errors = (0, 0)
         is_unbounded = False

@@ -104,7 +104,7 @@ def _notes(scores: Sequence[Score]) -> Iterator[str]:
     if missing := sorted({site for score in pooled for site in score.mean_without}):
         yield (
             f"Scans of {listed(missing)} are left out. A site sends none with fewer ill or healthy patients than "
-            "minCases, under a policy without histograms, or with version 0.12."
+            "minCases, under a policy without histograms, or in a job that was planned for version 0.12."
         )
     if error := round(max((score.binning_error or 0 for score in pooled), default=0), 3):
         yield f"The sites merge similar sizes, so the pooled AUC is an estimate, off by about {error}."

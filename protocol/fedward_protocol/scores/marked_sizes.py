@@ -20,6 +20,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.plan.base import MAX_SMALLEST_SIZE
 from fedward_protocol.scores.brats import is_brats
 from fedward_protocol.scores.estimates.histograms import (
+    LAST_BIN,
     SATURATED_BINS,
     Cell,
     Group,
@@ -31,7 +32,7 @@ from fedward_protocol.scores.estimates.histograms import (
     protect,
 )
 from fedward_protocol.scores.estimates.predictions import MOST_CLASSES, Floats, Predictions, number_patients
-from fedward_protocol.scores.estimates.roc import per_class
+from fedward_protocol.scores.estimates.roc import per_class, spread
 from fedward_protocol.scores.estimates.thresholds import best_run, youden_by_bin
 
 SCAN_AUC = "scan_auc"
@@ -50,6 +51,7 @@ _BINS_PER_STEP = 128
 _FIRST_BIN = -len(GRID) * _BINS_PER_STEP
 """The bin of the grid's first size. All bins are negative, because scores near 1 would lose their digits."""
 _UNMARKED_BIN = SATURATED_BINS[0]
+_LAST_STEP = len(GRID) - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,17 +143,31 @@ def protect_sizes(sizes: MarkedSizes, min_cases: int) -> MarkedSizes | None:
     """Return the sizes as they may leave a site; None if the ill or the healthy patients are too few.
 
     The labels alone decide whether they leave. Under `minCases` no size leaves more finely than the grid has it.
-    Unmarked scans hide nobody, because their size is known. So only marked patients fill a cell.
+    Unmarked scans hide nobody, because their size is known. So only marked patients fill a cell. If they are too few,
+    their sizes stay. Their stand-in follows from what a classifier releases too: the AUC and the right answers.
     """
     histogram = Histogram(sizes.histogram.positive, sizes.histogram.negative, sizes.histogram.auc)
     if protect(histogram, min_cases) == Histogram():
         return None
     if min_cases <= 1:
         return MarkedSizes(histogram, sizes.smallest)
-    positive, unmarked_positive = _protect_group(histogram.positive, min_cases)
-    negative, unmarked_negative = _protect_group(histogram.negative, min_cases)
+    ill = _Scans.of(histogram.positive, min_cases, is_ill=True)
+    healthy = _Scans.of(histogram.negative, min_cases, is_ill=False)
+    positive = ill.group_with(ill.cells or _stand_in(ill, healthy, sizes))
+    negative = healthy.group_with(healthy.cells or _stand_in(healthy, ill, sizes))
     protected = Histogram(positive, negative, histogram.auc)
-    return MarkedSizes(protected, sizes.smallest, unmarked_positive, unmarked_negative)
+    return MarkedSizes(protected, sizes.smallest, ill.unmarked.cases, healthy.unmarked.cases)
+
+
+def share_of_unknown_sizes(sites: Sequence[Histogram]) -> float:
+    """Return by how much the pooled AUC may be too low, because marks of unknown size stand at the grid's worse end."""
+    if len(sites) < 2:
+        return 0.0  # a site's own AUC is exact
+    share = 0.0
+    for groups, step in (([each.positive for each in sites], 0), ([each.negative for each in sites], _LAST_STEP)):
+        unknown = sum(cell.cases for group in groups for cell in group.cells if _step_of(cell) == step)
+        share += unknown / max(1, sum(group.cases for group in groups))
+    return share
 
 
 def choose_smallest_sizes(sites: Iterable[Mapping[str, MarkedSizes]]) -> dict[str, float]:
@@ -196,39 +212,82 @@ def _scores(sizes: Sequence[float]) -> Floats:
     return np.where(np.array(sizes) > 0, probability_at(_positions(sizes) + 1e-7), 0.0)
 
 
-def _protect_group(group: Group, min_cases: int) -> tuple[Group, int]:
-    """Coarsen and merge a group's marked scans, add the unmarked ones to the first cell, and return their number."""
-    unmarked = sum((cell for cell in group.cells if cell.sum < _FIRST_BIN * cell.cases), Cell())
-    marked = [cell for cell in group.cells if cell.sum >= _FIRST_BIN * cell.cases]
-    everyone = sum(marked, Cell())
-    if not marked:
-        cells: tuple[Cell, ...] = (Cell(),) if unmarked.cases else ()
-    elif not everyone.patients or is_small_group(everyone.patients, min_cases):
-        # Of so few patients, only the power of ten of their mean size leaves.
-        cells = (_spread_over_range(everyone, _STEPS_PER_DECADE * _BINS_PER_STEP),)
-    else:
+@dataclass(frozen=True, slots=True)
+class _Scans:
+    """A site's ill or healthy scans, as `minCases` lets them leave.
+
+    Attributes:
+        marked: The numbers of marked scans and patients, without sums.
+        cells: Their sizes, rounded to the grid and merged; empty if they are of too few patients.
+    """
+
+    group: Group
+    is_ill: bool
+    unmarked: Cell
+    marked: Cell
+    cells: tuple[Cell, ...]
+
+    @classmethod
+    def of(cls, group: Group, min_cases: int, *, is_ill: bool) -> _Scans:
+        unmarked = Cell()
         steps: dict[int, Cell] = {}
-        for cell in marked:
-            start = _start_of_range(cell, _BINS_PER_STEP)
-            steps[start] = steps.get(start, Cell()) + cell
-        coarse = [_spread_over_range(steps[start], _BINS_PER_STEP) for start in sorted(steps)]
-        cells = merge_small_cells(coarse, min_cases)
-    if cells:
-        cells = (cells[0] + _unmarked_cell(unmarked.cases, unmarked.patients), *cells[1:])
-    return replace(group, cells=cells), unmarked.cases
+        for cell in group.cells:
+            step = _step_of(cell)
+            if step < 0:
+                unmarked += _unmarked_cell(cell.cases, cell.patients)
+            else:
+                steps[step] = steps.get(step, Cell()) + _cell_at(step, cell.cases, cell.patients)
+        marked = sum(steps.values(), Cell())
+        are_enough = marked.patients and not is_small_group(marked.patients, min_cases)
+        cells = merge_small_cells([steps[step] for step in sorted(steps)], min_cases) if are_enough else ()
+        return cls(group, is_ill, unmarked, Cell(marked.cases, marked.patients), cells)
+
+    def group_with(self, cells: tuple[Cell, ...]) -> Group:
+        """Return the group with these cells for its marked scans. The first cell also gets the unmarked ones."""
+        first, *others = cells or (Cell(),)
+        return replace(self.group, cells=(first + self.unmarked, *others) if self.group.cells else ())
 
 
-def _start_of_range(cell: Cell, width: int) -> int:
-    """Return the first bin of the range that has the cell's mean, if the bins form ranges of this width."""
-    return _FIRST_BIN + (cell.sum // cell.cases - _FIRST_BIN) // width * width
+def _stand_in(few: _Scans, others: _Scans, sizes: MarkedSizes) -> tuple[Cell, ...]:
+    """Return a cell for the marks of a few patients. It depends only on numbers that leave anyway."""
+    cases, patients = few.marked.cases, few.marked.patients
+    if not cases:
+        return ()
+    if others.cells and sizes.histogram.auc is not None:
+        return (_cell_at(_step_that_gives(sizes.histogram.auc, few, others), cases, patients),)
+    if sizes.smallest == ANY_SIZE:
+        # Nothing tells their size, so they must not speak for a smallest size, or raise the AUC.
+        return (_cell_at(0 if few.is_ill else _LAST_STEP, cases, patients),)
+    step = int(np.clip(np.searchsorted(GRID, sizes.smallest), 1, _LAST_STEP))
+    positives = few.group.correct if few.is_ill else few.group.cases - few.group.correct
+    above = min(positives, cases)
+    return (_cell_at(step, above, patients) + _cell_at(step - 1, cases - above, 0),)
 
 
-def _spread_over_range(cell: Cell, width: int) -> Cell:
-    """Replace a cell's sums by those of an even spread over its range of bins, so that they show only that range."""
-    # The range's last bin stays empty, because only an odd number of bins has a whole mean.
-    centre = _start_of_range(cell, width) + (width - 1) // 2
-    variance = ((width - 1) ** 2 - 1) // 12
-    return Cell(cell.cases, cell.patients, cell.cases * centre, cell.cases * (centre**2 + variance))
+def _step_that_gives(auc: float, few: _Scans, others: _Scans) -> int:
+    """Return the step of the grid at which the few marks come closest to giving the site's AUC."""
+    # An unmarked scan ties with the others' unmarked ones, and lies below the rest.
+    ties = few.unmarked.cases * others.unmarked.cases / 2
+    pairs = (auc if few.is_ill else 1 - auc) * few.group.cases * others.group.cases
+    centres = [_cell_at(step, 1, 1).sum + LAST_BIN for step in range(len(GRID))]
+    below = others.unmarked.cases + np.cumsum(spread(Group(others.cells)))[centres]
+    run = best_run(-np.abs(below - (pairs - ties) / few.marked.cases).round(6))
+    if run.start == 0:  # they are smaller than all the others' marks, by an unknown factor
+        return max(0, run.stop - _STEPS_PER_DECADE)
+    return run.start
+
+
+def _step_of(cell: Cell) -> int:
+    """Return the position in the grid of the size below the cell's mean; a negative number for unmarked scans."""
+    return (cell.sum // cell.cases - _FIRST_BIN) // _BINS_PER_STEP
+
+
+def _cell_at(step: int, cases: int, patients: int) -> Cell:
+    """Return a cell with the sums of an even spread over one step of the grid, so that they show only that step."""
+    # The step's last bin stays empty, because only an odd number of bins has a whole mean.
+    centre = _FIRST_BIN + step * _BINS_PER_STEP + (_BINS_PER_STEP - 1) // 2
+    variance = ((_BINS_PER_STEP - 1) ** 2 - 1) // 12
+    return Cell(cases, patients, cases * centre, cases * (centre**2 + variance))
 
 
 def _unmarked_cell(cases: int, patients: int) -> Cell:

@@ -130,8 +130,8 @@ async def test_the_marks_never_decide_whether_a_site_takes_part_and_each_cell_ha
 @pytest.mark.parametrize(
     ("one", "other"),
     [
-        pytest.param([0] * 9 + [11], [0] * 9 + [97], id="the only marked patient, within a power of ten"),
-        pytest.param([0] * 9 + [1, 90], [0] * 9 + [4, 7], id="two marked patients, with the same rough mean"),
+        pytest.param([0] * 9 + [0.01], [0] * 9 + [97], id="the only marked patient"),
+        pytest.param([0] * 9 + [1, 90], [0] * 9 + [0.4, 0.7], id="two marked patients"),
         pytest.param([0] * 4 + [3] * 5 + [21], [0] * 4 + [3] * 5 + [49], id="one among equal sizes, within a step"),
     ],
 )
@@ -141,6 +141,33 @@ async def test_min_cases_hides_the_size_of_one_patient(site, one, other):
 
     assert leaving(one, 5) == leaving(other, 5)
     assert leaving(one, 1) != leaving(other, 1)
+
+
+@pytest.mark.parametrize("smallest", [None, 5])
+@pytest.mark.parametrize("is_ill", [False, True])
+async def test_the_size_of_a_sites_only_mark_stays(site, is_ill, smallest):
+    def leaving(size):
+        groups = ([0] * 9 + [size], [0] * 9) if is_ill else ([], [0] * 9 + [size])
+        return at_the_hub(site, *groups, 5, smallest=smallest).summaries.marked_sizes
+
+    assert leaving(7) == leaving(7000) != {}
+
+
+async def test_a_mark_of_unknown_size_chooses_nothing_and_the_auc_says_what_it_may_lack(site):
+    sites = {"north": at_the_hub(site, ILL, [], 5), "controls": at_the_hub(site, [], [0] * 9 + [3], 5)}
+    assert choose_smallest_sizes(each.summaries.marked_sizes for each in sites.values()) == {"tumour": 0}
+    auc = pooled(0, **sites)["scan_auc"]
+    assert (auc.value, auc.binning_error) == pytest.approx((0.9, 0.1))
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_the_stand_ins_of_a_few_marks_keep_the_pooled_auc(site, seed):
+    random = np.random.default_rng(seed)
+    cohorts = [(cohort(random, 1)[0], [0] * 20 + random.lognormal(3.5, 1, marked).tolist()) for marked in (1, 2, 4)]
+    sites = {str(number): at_the_hub(site, *each, 5, smallest=50) for number, each in enumerate(cohorts)}
+    truth = [is_ill for ill, healthy in cohorts for is_ill in [True] * len(ill) + [False] * len(healthy)]
+    sizes = [size for ill, healthy in cohorts for size in (*ill, *healthy)]
+    assert pooled(50, **sites)["scan_auc"].value == pytest.approx(roc_auc_score(truth, sizes), abs=5e-3)
 
 
 async def test_the_counts_show_that_one_unnamed_patient_was_marked_or_missed(site):
