@@ -72,16 +72,24 @@ def characteristics_of(plan: Plan) -> list[Characteristic]:
 
 
 def read_counts(messages: Mapping[str, pb.PatientCounts], plan: Plan) -> CountsBySplit:
-    """Read the splits and rows that the plan has, and ignore all others."""
-    rows = [row for each in characteristics_of(plan) for row in each.rows]
+    """Read the splits and rows that the plan has, and ignore all others. A split with impossible counts is left out."""
+    characteristics = characteristics_of(plan)
+    rows = [row for each in characteristics for row in each.rows]
     found = {}
     for split in USED_SPLITS:
         if rows and split in messages:
             message = messages[split]
             by_row = {row: message.by_row[row] for row in rows if row in message.by_row}
             unscored = {row: message.unscored[row] for row in rows if row in message.unscored}
-            found[split] = PatientCounts(patients=message.patients, by_row=by_row, unscored=unscored)
+            if all(_fewest_patients(each, by_row) <= message.patients for each in characteristics):
+                found[split] = PatientCounts(patients=message.patients, by_row=by_row, unscored=unscored)
     return found
+
+
+def _fewest_patients(characteristic: Characteristic, by_row: Mapping[int, int]) -> int:
+    """Return how many patients these counts need. A patient can have several classes, but only one subgroup."""
+    counts = [by_row.get(row, 0) for row in characteristic.rows]
+    return max(counts, default=0) if characteristic.is_class else sum(counts)
 
 
 def count_messages(counts: CountsBySplit) -> dict[str, pb.PatientCounts]:

@@ -88,15 +88,22 @@ def _protected(given: CountsBySplit, allowance: Allowance, plan: Plan) -> Counts
                     kept[split] |= rows
             continue
         for split, counts in large.items():
-            # A subgroup's test scores count its patients too, and the difference would be those without a score.
-            # The whole column then stays, because the other subgroups would give away this one's size.
+            # The whole column stays, because the other subgroups would give away a withheld one's size.
             unscored = [counts.unscored.get(row, 0) for row in characteristic.rows if split is Split.TEST]
-            if not any(is_small_group(patients, min_cases) for patients in unscored):
+            if not any(_may_be_few(patients, plan, min_cases) for patients in unscored):
                 kept[split] |= _safe_rows(characteristic.rows, [counts], min_cases)
     return {
         split: PatientCounts(patients=each.patients, by_row={row: each.by_row[row] for row in sorted(kept[split])})
         for split, each in large.items()
     }
+
+
+def _may_be_few(unscored: int, plan: Plan, min_cases: int) -> bool:
+    """Return whether a subgroup's size, minus the count of its test scores, can describe a few patients.
+
+    A healthy patient has a Dice only if the model marks them, so any number of them can leave just one without it.
+    """
+    return is_small_group(unscored if plan.data.has_classes else min(unscored, 1), min_cases)
 
 
 def _safe_rows(candidates: Iterable[int], splits: Iterable[PatientCounts], min_cases: int) -> set[int]:

@@ -99,6 +99,13 @@ async def test_rows_and_splits_that_the_plan_lacks_stay(site):
     assert dict(hello.patients) == {"test": pb.PatientCounts(patients=9, by_row={0: 9})}
 
 
+@pytest.mark.parametrize("rows", [(10, 21, 10, 10), (10, 10, 15, 15)], ids=["class", "subgroups"])
+def test_a_split_with_more_patients_in_its_rows_than_in_all_is_ignored(site, rows):
+    divided_job(site, SEXES, classifies=True)
+    given = counts(training=(20, *rows), test=(20, 10, 10, 5, 15))
+    assert read_counts(count_messages(given), site.plan) == {"test": given["test"]}
+
+
 @pytest.mark.parametrize(
     "policy",
     [
@@ -174,10 +181,11 @@ def test_no_sum_of_released_classes_leaves_a_small_group(site, tmp_path):
     assert released > 100
 
 
-async def test_a_subgroups_count_does_not_show_its_only_healthy_test_patient(site):
-    """Its Dice counts the ill ones, and the total minus the men would be the women."""
+@pytest.mark.parametrize("healthy", [1, 6])
+async def test_a_subgroups_count_does_not_show_its_only_unmarked_test_patient(site, healthy):
+    """Its Dice counts the ill and the marked ones, and the total minus the men would be the women."""
     divided_job(site, SEXES)
-    patients = [("female", 1)] * 9 + [("female", 0)] + [("male", 1)] * 10 + [("male", 0)] * 10
+    patients = [("female", 1)] * (10 - healthy) + [("female", 0)] * healthy + [("male", 1)] * 10 + [("male", 0)] * 10
     cases = [CountedCase(str(at), str(at), Split.TEST, [finding]) for at, (_, finding) in enumerate(patients)]
     given = count_patients(cases, {"sex": {str(at): sex for at, (sex, _) in enumerate(patients)}}, site.plan)
     found = await leaving(site, given, min_cases=5, evaluation=LISTED)
