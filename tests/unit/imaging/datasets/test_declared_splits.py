@@ -201,6 +201,8 @@ def refusal_of(root, files):
         {"broken.jsonc": ["// a comment", json.dumps(LISTS)]},
         {"notes.txt": [" ".join([f"{word}:", *names]) for word, names in LISTS.items()]},
         {"test.yaml": ["- 20", "- 21"]},
+        {"test_berlin.yaml": ["- 20", "- 21"]},
+        {"test_config.yaml": ["ids: [20, 21]"]},
         {"testChannels_t1.cfg": [f"../images/{name}.png" for name in TEST]},
         {"test.txt": ["c18 - c21"]},
         {"split.json": {"test": TEST, "external": VAL}},
@@ -241,6 +243,9 @@ def test_notes_scripts_and_settings_stop_nothing(tmp_path):
         "train.py": [f"TEST = {TEST}"],
         "evaluate": ["#!/bin/sh", "train=c10.png", "test=c11.png"],
         "data.yaml": ["train: ../train/images", "val: ../valid/images", "test: test", "size: [10, 12]"],
+        "train_config.yaml": ["train: {channels: [10, 12]}", "val: {batch: 2}"],
+        "test_config.toml": ["strides = [10, 12]"],
+        "sizes.yaml": ["train: [10, 10]", "val: [12, 12]"],
     }
     assert read(tmp_path, files) == ("ttttttttVVVX", 0)
 

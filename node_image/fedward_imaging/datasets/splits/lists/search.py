@@ -413,10 +413,18 @@ class _Search:
         """Return the short numbers in a file that are more likely cases than sizes or counts."""
         numbers = numbers_in(text)
         named = frozenset().union(*map(self._finder.find, numbers))
-        if split_of(title) or split_names.mentions_split(title) or self._are_most(named):
+        # A file such as train_config.yaml has keys for its settings.
+        is_list = plain_split_of(title) or (split_of(title) and not re.search(r"[:=]", text))
+        if is_list or split_names.mentions_split(title) or self._are_most(named):
             return numbers
-        lists = [items for key, items in _NUMBERS_UNDER_KEY.findall(text) if plain_split_of(key) in HELD_OUT_SPLITS]
-        return set(re.findall(r"\d+", " ".join(lists)))
+        listed: set[str] = set()
+        for key, items in _NUMBERS_UNDER_KEY.findall(text):
+            own = re.findall(r"\d+", items)
+            is_size = len(own) > 1 and len(set(own)) == 1
+            is_about_cases = plain_split_of(key) in HELD_OUT_SPLITS or (split_of(title) and columns.is_identifier(key))
+            if is_about_cases and not is_size:
+                listed.update(own)
+        return listed
 
     def _cases_called(self, word: str) -> frozenset[int]:
         """Return the cases of a word in a text of unknown form, unless it only names a folder such as valid/images."""
