@@ -42,6 +42,7 @@ class Suspicion:
         remedy, setting: how to declare them, and the line of dataset.json for that.
         rests_on_classes: only the cases' classes make a column look like patients.
         joins_declared: it holds although the cases have declared patients.
+        column: the heading of the column that shows them, if one does.
     """
 
     patients: Mapping[Path, str]
@@ -50,6 +51,7 @@ class Suspicion:
     setting: str = ""
     rests_on_classes: bool = False
     joins_declared: bool = False
+    column: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -91,6 +91,12 @@ def suspect_notices(table: CaseTable, suspects: Sequence[Suspects], splits: Sequ
     return notices
 
 
+def columns_of_draw(table: CaseTable) -> list[str]:
+    """Return the headings of the columns that `find_suspects` looks at: suspected patients, centres and scanners."""
+    origins = (name for each in table.tables.read for name in each.columns if _ORIGIN_COLUMN.search(caseless(name)))
+    return [*(each.column for each in table.suspicions if each.column), *origins]
+
+
 def _grouped(keys: Iterable[tuple[int, Hashable]]) -> list[set[int]]:
     """Return the positions that have the same key. Those without a key are in no group."""
     groups = defaultdict(set)

@@ -59,6 +59,7 @@ def suspected_column(table: Table, unused: Sequence[int], cases: Sequence[Case])
         "If it identifies patients, add to dataset.json:",
         setting("patientColumn", table.columns[best]),
         rests_on_classes=likeness[best] == 1,
+        column=table.columns[best],
     )
     return (suspicion,)
 

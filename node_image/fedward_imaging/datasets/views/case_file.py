@@ -20,6 +20,7 @@ from fedward_imaging.datasets.reading.case_list import mask_files
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.regions import RELEASES
 from fedward_imaging.datasets.splits.patients import has_declared_patient
+from fedward_imaging.datasets.splits.suspects import columns_of_draw
 from fedward_imaging.datasets.tables import case_columns, columns
 from fedward_imaging.datasets.tables.case_columns import CASE_COLUMNS, LABEL_MAP, NAME_SEPARATOR, is_case_column, remark
 from fedward_protocol.datasets.classes import class_name
@@ -121,11 +122,12 @@ def write_cases(
     records = []
     for case, reason in zip_longest(cases, left_out, fillvalue=""):
         assert isinstance(case, Case)
-        common = {**classes.of(case), **_identity(case, base), case_columns.LEFT_OUT: str(reason)}
+        common = classes.of(case) | classes.cells_of_draw(case) | _identity(case, base)
+        common[case_columns.LEFT_OUT] = str(reason)
         records += [common | files for files in _files(case, base)]
     used = {name for record in records for name, cell in record.items() if cell not in ("", LABEL_MAP)}
     *first, last = [name for name in CASE_COLUMNS if name in used or name not in _IF_FILLED]
-    header = [*first, *classes.headings, last]
+    header = [*first, *classes.headings, *classes.of_draw, last]
     text = csv_text([header, *([record.get(name, "") for name in header] for record in records)])
     return CaseFile(
         text.encode("utf-8-sig", "surrogateescape"), _description(table, has_targets=bool(classes.headings))
@@ -167,7 +169,12 @@ def _files(case: Case, base: Path) -> list[dict[str, str]]:
 
 
 class _ClassCells:
-    """Gives the cells of a case's classes as its own table has them, so that they keep their declared meaning."""
+    """Gives the cells of a case's classes as its own table has them, so that they keep their declared meaning.
+
+    Attributes:
+        headings: the columns of the classes.
+        of_draw: the further columns of that table which decide who is drawn together.
+    """
 
     def __init__(self, table: CaseTable, *, with_targets: bool) -> None:
         self._description = table.description
@@ -178,6 +185,18 @@ class _ClassCells:
         if clash := [name for name in self.headings if is_case_column(name)]:
             cause = "a target is named like a column of the table of cases"
             raise ExplainedError(Reason.MALFORMED, cause, f'{cause} ("{clash[0]}")', "rename its column")
+        unused = table.tables.columns.get("unused", ()) if self.headings else ()
+        self.of_draw = [name for name in dict.fromkeys(columns_of_draw(table)) if name in unused]
+        self._found = {case.name: case for case in table.cases}
+
+    def cells_of_draw(self, case: Case) -> dict[str, str]:
+        """Return the cells also of a patient who has opted out, so that nobody else moves to another split."""
+        found = self._found.get(case.name, case)
+        if not (self.of_draw and found.table and found.lines):
+            return {}
+        table, rows = self._tables[found.table]
+        positions = {name: columns.position_of(table, name) for name in self.of_draw}
+        return {name: rows[found.lines[0]].cells[at] for name, at in positions.items() if at is not None}
 
     def of(self, case: Case) -> dict[str, str]:
         if case.classes and not case.table:

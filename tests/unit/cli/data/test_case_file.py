@@ -15,6 +15,7 @@ from fedward_imaging.datasets.cases import Exclusion
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.views.case_file import case_file_of
+from fedward_imaging.datasets.views.job_columns import read_column
 
 TARGETS = {"dx": ()}
 
@@ -22,6 +23,12 @@ TARGETS = {"dx": ()}
 def check(root, targets=TARGETS):
     dataset = open_dataset(root, Selection.for_check(targets=targets))
     return dataset.check(case_reader(dataset.channels))
+
+
+def declare_by_file(root, checked):
+    written = case_file_of(checked)
+    (root / "cases.csv").write_bytes(written.content)
+    (root / "dataset.json").write_text(json.dumps(written.description))
 
 
 def facts(checked):
@@ -36,9 +43,7 @@ def facts(checked):
 def test_the_file_declares_the_same_table_and_draw_for_each_documented_form(tmp_path, name):
     form = FORMS[name]
     before = check(form.write(tmp_path), form.targets)
-    written = case_file_of(before)
-    (tmp_path / "cases.csv").write_bytes(written.content)
-    (tmp_path / "dataset.json").write_text(json.dumps(written.description))
+    declare_by_file(tmp_path, before)
 
     after = check(tmp_path, form.targets)
 
@@ -48,9 +53,7 @@ def test_the_file_declares_the_same_table_and_draw_for_each_documented_form(tmp_
 
 
 def test_a_case_keeps_its_mask_if_the_channel_in_that_row_is_deleted(tmp_path):
-    written = case_file_of(check(FORMS["nnunet"].write(tmp_path), None))
-    (tmp_path / "cases.csv").write_bytes(written.content)
-    (tmp_path / "dataset.json").write_text(json.dumps(written.description))
+    declare_by_file(tmp_path, check(FORMS["nnunet"].write(tmp_path), None))
     (tmp_path / "imagesTr/P01_0000.nii.gz").unlink()
 
     case = open_dataset(tmp_path, Selection.for_check()).declared()[0]
@@ -60,9 +63,7 @@ def test_a_case_keeps_its_mask_if_the_channel_in_that_row_is_deleted(tmp_path):
 
 def test_the_row_of_a_deleted_scan_does_not_pass_to_its_namesake(tmp_path):
     pictures(tmp_path, [f"{kind}/{number}.png" for kind in ("benign", "malignant") for number in range(3)])
-    written = case_file_of(check(tmp_path))
-    (tmp_path / "cases.csv").write_bytes(written.content)
-    (tmp_path / "dataset.json").write_text(json.dumps(written.description))
+    declare_by_file(tmp_path, check(tmp_path))
     (tmp_path / "benign/0.png").unlink()
 
     cases = check(tmp_path).dataset.declared()
@@ -154,3 +155,34 @@ def test_a_name_that_would_be_read_as_another_is_refused(tmp_path):
     with pytest.raises(InputError, match="number with decimals"):
         data("check", root, "--target", "dx", "--cases", tmp_path / "table.csv")
     assert not (tmp_path / "table.csv").exists()
+
+
+@pytest.mark.parametrize(
+    ("heading", "names", "cells"),
+    [
+        (
+            "lesion_id",
+            [f"{number:03}" for number in range(20)],
+            [f"HAM_{number // 2:04}" for number in range(20)],
+        ),
+        (
+            "centre",
+            [f"{code}-{number:03}" for code in ("CHUM", "CHUS", "HGJ", "HMR", "MDA") for number in range(4)],
+            [f"hospital {number // 4}" for number in range(20)],
+        ),
+    ],
+    ids=["suspected patients", "centres that look like initials"],
+)
+def test_the_file_keeps_the_columns_that_decide_who_is_drawn_together(tmp_path, heading, names, cells):
+    rows = [f"{name}.png,{cells[number]},{'ab'[number // 2 % 2]}" for number, name in enumerate(names)]
+    table(pictures(tmp_path, [f"{name}.png" for name in names]), "\n".join([f"image,{heading},dx", *rows]))
+    (tmp_path / "opt-out.txt").write_text(names[0])
+    before = check(tmp_path)
+    declare_by_file(tmp_path, before)
+
+    after = check(tmp_path)
+
+    assert bool(before.drawn_with) == (heading == "lesion_id")
+    assert after.drawn_with == before.drawn_with
+    assert [each.split for each in after.cases] == [each.split for each in before.cases]
+    assert read_column(after.dataset.table, Selection().data, heading)[0][names[1]] == cells[1]
