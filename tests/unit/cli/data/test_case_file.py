@@ -4,6 +4,7 @@ import csv
 import json
 import stat
 
+import openpyxl
 import pytest
 from tests.unit.cli.invoking import data
 from tests.unit.imaging.datasets.classified_sites import pictures, table
@@ -16,6 +17,7 @@ from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.views.case_file import case_file_of
 from fedward_imaging.datasets.views.job_columns import read_column
+from fedward_protocol.reasons import RefusedError
 
 TARGETS = {"dx": ()}
 
@@ -186,3 +188,18 @@ def test_the_file_keeps_the_columns_that_decide_who_is_drawn_together(tmp_path, 
     assert after.drawn_with == before.drawn_with
     assert [each.split for each in after.cases] == [each.split for each in before.cases]
     assert read_column(after.dataset.table, Selection().data, heading)[0][names[1]] == cells[1]
+
+
+def test_a_refusal_of_consent_in_the_earlier_workbook_still_stops_the_site(tmp_path):
+    book = openpyxl.Workbook()
+    for row in [("image", "dx", "consent"), ("a.png", "x", "yes"), ("b.png", "y", "yes")]:
+        book.active.append(row)
+    book.save(pictures(tmp_path, ["a.png", "b.png"]) / "labels.xlsx")
+    declare_by_file(tmp_path, check(tmp_path))
+    assert len(check(tmp_path).used) == 2
+
+    book.active["C3"] = "no"
+    book.save(tmp_path / "labels.xlsx")
+
+    with pytest.raises(RefusedError, match="consent"):
+        check(tmp_path)
