@@ -83,6 +83,7 @@ class _CaseRows:
 
     Attributes:
         notes: for each scan's file, the cells of its rows that say more about the case than its files and its patient.
+        named: all files that the rows name, even if their row is left out.
         lost: the rows that name a missing file.
         telling: the unused columns in which the rows of one scan's masks differ.
     """
@@ -92,6 +93,7 @@ class _CaseRows:
         self._images = images
         self.entries: dict[object, CaseFiles] = {}
         self.notes: dict[Path, list[dict[str, str]]] = defaultdict(list)
+        self.named: set[Path | None] = set()
         self.lost: list[str] = []
         self.telling: list[str] = []
 
@@ -129,6 +131,7 @@ class _CaseRows:
         scan = self._images.only(table, row, positions[IMAGE], is_mask=False)
         names_mask = bool(columns.class_in(row.cells[positions[MASK]]))
         mask = self._images.only(table, row, positions[MASK], is_mask=True) if names_mask else None
+        self.named |= {scan, mask}
         if scan == mask or (names_mask and mask is None):
             scan = None
         if scan is None:
@@ -161,6 +164,7 @@ def tabled_cases(snapshot: Snapshot) -> CaseTable:
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
     notices = finding_about(found_rows.lost, Code.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
     notices += _shared_mask_notices(found.cases)
+    notices += _unlisted_scan_notices(found.cases, images, found_rows.named)
     telling = list(dict.fromkeys(found_rows.telling))
     notices += finding_about(
         [case.name for case in found.cases if telling and len(mask_files(case)) > max(len(case.masks), 1)],
@@ -240,6 +244,20 @@ def _shared_mask_notices(cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
         Code.CASES_REPEATED,
         "the table of cases gives several cases the same mask",
         'Correct their rows. If these scans are the channels of one case, add the columns "case" and "channel".',
+    )
+
+
+def _unlisted_scan_notices(
+    cases: Sequence[Case], images: _Images, named: Collection[Path | None]
+) -> tuple[SiteFinding, ...]:
+    """Warn about the scans that lie among those of the cases and have no row, as those that were added later."""
+    places = {(path.parent, path.suffix) for case in cases for path in case.image_files}
+    unlisted = (path for path in images.paths if path not in named and (path.parent, path.suffix) in places)
+    return finding_about(
+        [relative_path(images.base, path) for path in unlisted if not is_named_mask(images.base, path)],
+        Code.FILES_UNUSED,
+        "scans are left out, because the table of cases has no row for them",
+        f'Add their rows. To leave one out on purpose, give the reason in a column "{LEFT_OUT}".',
     )
 
 

@@ -17,6 +17,7 @@ from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.views.case_file import case_file_of
 from fedward_imaging.datasets.views.job_columns import read_column
+from fedward_protocol.findings import Code
 from fedward_protocol.reasons import RefusedError
 
 TARGETS = {"dx": ()}
@@ -203,3 +204,17 @@ def test_a_refusal_of_consent_in_the_earlier_workbook_still_stops_the_site(tmp_p
 
     with pytest.raises(RefusedError, match="consent"):
         check(tmp_path)
+
+
+def warned_about(root, code):
+    return [notice.cases for notice in check(root).notices() if notice.code == code]
+
+
+def test_an_added_scan_without_a_row_gets_a_warning(study):
+    declare_by_file(study, check(study))
+    pictures(study, ["previews/000.png", "000_mask.png"])
+    assert not warned_about(study, Code.FILES_UNUSED)
+
+    pictures(study, ["008.png"])
+
+    assert warned_about(study, Code.FILES_UNUSED) == [("008.png",)]
