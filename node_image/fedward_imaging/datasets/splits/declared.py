@@ -19,7 +19,7 @@ from fedward_imaging.datasets.splits.lists.objections import FOLDERS, Objections
 from fedward_imaging.datasets.splits.lists.search import Source, Verdict, find_sources, splits_by_case
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.tables.table_search import declared_tables, table_in
-from fedward_protocol.findings import Code, SiteFinding
+from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 from fedward_protocol.text import listed
@@ -83,7 +83,8 @@ def find_split(
     layout = _as_source(description, cases, given, read_with_cases)
     if _names_table_of_cases(snapshot, layout):
         # The table of the cases has already been read, and is the only source.
-        return OwnSplit(_with_splits(cases, _combine(len(cases), [layout])), layout.group)
+        placed = _with_splits(cases, _combine(len(cases), [layout]))
+        return OwnSplit(placed, layout.group, findings=_overruled_split_notices(snapshot, placed))
     try:
         found = _search(snapshot, cases, read_with_cases, lacks_split_column=lacks_split_column)
         followed, has_open_folds = choose_fold(
@@ -121,6 +122,19 @@ def _names_table_of_cases(snapshot: Snapshot, layout: Source) -> bool:
         return False
     paths = declared_tables(snapshot.files, description, description.case_tables, "caseTable")
     return bool(layout.splits) or all(has_column(table_in(snapshot, path, ["mask"]), "split") for path in paths)
+
+
+def _overruled_split_notices(snapshot: Snapshot, cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
+    """Warn if a split.json holds out cases that the table of the cases does not."""
+    path = snapshot.description.folder / SPLIT
+    sources = find_sources(snapshot, cases, [path], ()) if path in snapshot.files else []
+    held_out = (cases[position] for source in sources for position in source.cases_in(*HELD_OUT_SPLITS))
+    return finding_about(
+        sorted({case.name for case in held_out if case.split in (Split.TRAINING, Split.UNDECIDED)}),
+        Code.SPLIT_NOT_APPLIED,
+        f'{SPLIT} holds out cases that may be trained on, because "splitFrom" names only the table of cases',
+        f'Copy its split into the column "split" of that table, or remove {SPLIT}.',
+    )
 
 
 def with_open_training(cases: Sequence[Case]) -> list[Case]:

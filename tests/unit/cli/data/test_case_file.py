@@ -218,3 +218,13 @@ def test_an_added_scan_without_a_row_gets_a_warning(study):
     pictures(study, ["008.png"])
 
     assert warned_about(study, Code.FILES_UNUSED) == [("008.png",)]
+
+
+def test_a_split_json_that_the_file_overrules_gets_a_warning(study):
+    (study / "split.json").write_text(json.dumps({"test": ["005.png"]}))
+    declare_by_file(study, check(study))
+    assert not warned_about(study, Code.SPLIT_NOT_APPLIED)
+
+    (study / "split.json").write_text(json.dumps({"test": ["005.png", "006.png"]}))
+
+    assert warned_about(study, Code.SPLIT_NOT_APPLIED) == [("006",)]
