@@ -101,10 +101,12 @@ def _meant(verdict: LineMatch) -> frozenset[str]:
 
 
 def _renamed(verdict: LineMatch, names: Mapping[str, set[str]]) -> Iterator[LineMatch]:
-    if verdict.leaving is None:
-        yield replace(verdict, held=frozenset(name for each in verdict.held for name in names.get(each, ())))
-    else:
-        yield from (replace(verdict, leaving=name) for name in sorted(names.get(verdict.leaving, ())))
+    held = frozenset(name for each in verdict.held for name in names.get(each, ()))
+    leaving = sorted(names.get(verdict.leaving, ())) if verdict.leaving is not None else []
+    for name in leaving:
+        yield replace(verdict, leaving=name, held=held)
+    if verdict.leaving is None or (held and not leaving):
+        yield replace(verdict, leaving=None, held=held)
 
 
 def _named_in_tables(lines: set[Line], root: Path) -> set[Line]:

@@ -26,6 +26,10 @@ _SEPARATOR = re.compile(r"[\W_]+")
 _LOOKALIKES = str.maketrans("oil", "011")
 _FEW_PATIENTS = 10
 """The most patients that are left out for matching a fragment of a listed name. A commoner fragment names a study."""
+_WORD = re.compile(r"[^\W\d]{4,}")
+"""A word that is long enough to be recognised despite a typing error, unlike the code of a site or a study."""
+_HASH = re.compile(r"(?=.*\d[a-f])p?[0-9a-f]{11,}")
+"""A pseudonym such as those of a DICOM import, which may lack one character. No two patients have similar ones."""
 
 
 class Doubt(Enum):
@@ -53,7 +57,7 @@ _EXPLANATIONS = {
         "those of cases. If the cases are one patient's, declare that in the dataset.",
     ),
     Doubt.NUMBERS: (
-        "numbers after the first name are also those of patients, who are NOT left out",
+        "numbers after the first name are also those of patients, who are left out until it is corrected",
         'Give each patient a line. If the numbers mean something else, add a header such as "patient;scans".',
     ),
 }
@@ -162,8 +166,8 @@ def _verdict(line: Line, found: set[str], patients: PatientIndex, named: set[str
         rivals |= patients.numbered(line.name) if line.name.isdecimal() else set()
     if rivals - named:
         return LineMatch(line, held=frozenset(found | rivals), doubt=Doubt.SEVERAL)
-    has_numbered_patients = any(patients.is_patient(cell) and patients.fitting(cell) - named for cell in numbers)
-    return LineMatch(line, leaving=patient, doubt=Doubt.NUMBERS if has_numbered_patients else None)
+    numbered = {each for cell in numbers if patients.is_patient(cell) for each in patients.fitting(cell)} - named
+    return LineMatch(line, leaving=patient, held=frozenset(numbered), doubt=Doubt.NUMBERS if numbered else None)
 
 
 class PatientIndex:
@@ -229,7 +233,17 @@ class PatientIndex:
         for part in _parts(name):
             fits = self._unless_everybody(_look_up(wholes, part) or _look_up(parts, part))
             found |= fits if len(fits) <= _FEW_PATIENTS else set()
+        for shortened in _without_one_character(name):
+            found |= self._by_shortened_name.get(shortened, set())
         return found
+
+    @cached_property
+    def _by_shortened_name(self) -> dict[str, set[str]]:
+        index: dict[str, set[str]] = defaultdict(set)
+        for patient in self._everybody:
+            for shortened in _without_one_character(patient):
+                index[shortened].add(patient)
+        return index
 
     @cached_property
     def _similar(self) -> tuple[dict[str, set[str]], dict[str, set[str]]]:
@@ -276,6 +290,22 @@ def _spellings(name: str) -> set[str]:
     with_digits = re.sub(r"[oil]+(?=\d)", lambda letters: letters[0].translate(_LOOKALIKES), caseless(name))
     with_umlauts = re.sub(r"([aou])e", r"\1", loose(name))
     return {loose(name), unseparated(name), loose(with_digits), with_umlauts}
+
+
+def _without_one_character(name: str) -> Iterator[str]:
+    """Yield a name's spelling, whole and without each character that could be mistyped.
+
+    Two names share a result if they differ by a missing, surplus, wrong or swapped character. Numbers stay whole,
+    because a hospital's list has many numbers of other people that differ from a patient's in one digit.
+    """
+    if _HASH.fullmatch(spelling := caseless(name)):
+        places = list(range(len(spelling)))
+    else:
+        spelling = loose(name)
+        places = [place for word in _WORD.finditer(spelling) for place in range(*word.span())]
+    yield spelling
+    for place in places:
+        yield spelling[:place] + spelling[place + 1 :]
 
 
 def _parts(name: str) -> Iterator[str]:

@@ -88,6 +88,10 @@ def test_a_line_that_fits_one_patient_takes_only_that_one_out(tmp_path, patient,
         ("sub-{:02}", "017"),
         ("Müller{}", "Mueller17"),
         ("BraTS2021_{:05}", "17"),
+        ("BraTS2021_{:05}", "BrTS2021_00017"),
+        ("liver_{}", "livre_17"),
+        ("Schmidt{}", "Schmitt17"),
+        ("patient{:03}", "pattient17"),
     ],
 )
 def test_a_line_that_nearly_fits_holds_its_patient_back(tmp_path, patient, text):
@@ -96,18 +100,48 @@ def test_a_line_that_nearly_fits_holds_its_patient_back(tmp_path, patient, text)
 
 @pytest.mark.parametrize(
     ("patient", "text"),
-    [("P{:03}", "P071"), ("P{:03}", "Q017"), ("P{:03}", "png"), ("BraTS2021_{:05}", "BraTS2021_00099")],
+    [
+        ("P{:03}", "P071"),
+        ("P{:03}", "Q017"),
+        ("P{:03}", "png"),
+        ("BraTS2021_{:05}", "BraTS2021_00099"),
+        ("48151623{:04}", "481516230117"),
+        ("A48151623{:04}", "A481516230117"),
+        ("liver_{}", "livre_71"),
+        ("liver_{}", "lung_17"),
+        ("STUDY-A-{:03}", "STUDY-B-017"),
+    ],
 )
 def test_a_line_that_fits_nobody_is_reported(tmp_path, patient, text):
     assert judged(tmp_path, text, patient) == (set(), set(), ["NOBODY"])
 
 
 @pytest.mark.parametrize(
+    ("text", "held"),
+    [
+        ("p3fa90c47b2e8", {"p3fa90c47b2e1"}),
+        ("p3fa9c47b2e1", {"p3fa90c47b2e1"}),
+        ("p3fa90c74b2e1", {"p3fa90c47b2e1"}),
+        ("p3fa90c477b2e1", {"p3fa90c47b2e1"}),
+        ("p3fa90c11b2e8", set()),
+        ("Meier_Anna", {"Maier_Anna"}),
+        ("Meier_Hanna", set()),
+    ],
+)
+def test_one_typing_error_in_a_pseudonym_or_a_name_holds_its_patient_back(tmp_path, text, held):
+    (tmp_path / "opt-out.txt").write_text(text)
+    cases = [Named([name], [name], []) for name in ("p3fa90c47b2e1", "p71c2d05e9a64", "Maier_Anna", "Maier_Otto")]
+    matches = match_lines(read_opt_outs(tmp_path).lines, cases)
+    assert (matches.leaving, matches.excluded) == (set(), held)
+
+
+@pytest.mark.parametrize(
     ("patient", "file", "text", "expected"),
     [
-        ("{}", "IMG{case}.png", "17;3;12;2025", ({17}, set(), ["NUMBERS"])),
+        ("{}", "IMG{case}.png", "17;3;12;2025", ({17}, {3, 12}, ["NUMBERS"])),
+        ("{}", "IMG{case}.png", "17, 3\n3", ({3, 17}, set(), [])),
         ("{}", "IMG{case}.png", "patient;scans\n;2\nDoe;3", (set(), set(), ["NOBODY"])),
-        ("{}", "IMG{case}.png", "pseudonym;scans\n17;2", ({17}, set(), ["NOBODY", "NUMBERS"])),
+        ("{}", "IMG{case}.png", "pseudonym;scans\n17;2", ({17}, {2}, ["NOBODY", "NUMBERS"])),
         ("P{:03}", "IMG{case}.png", "P017, P018", (set(), {17, 18}, ["SEVERAL"])),
         ("P{:03}", "IMG{case}.png", "P017, P018\nP018", ({17, 18}, set(), [])),
         ("P{:03}", "IMG{case}.png", "P017 P018", (set(), {17, 18}, ["NEARLY"])),

@@ -371,6 +371,20 @@ def test_positions_stop_the_site_unless_they_come_with_the_hospitals_patients(da
     assert (split.training, split.test) == ([4, 5, 6, 7, 8, 9], [14, 15])
 
 
+@pytest.mark.parametrize("listed", [range(1, 17), range(2, 17)], ids=["all", "without the first of the line"])
+def test_further_numbers_in_an_opt_out_line_hold_their_patients_back_from_a_programs_list(data, listed):
+    (data / "split.json").unlink()
+    (data / "dataset.json").write_text(json.dumps({"labels": {"liver": 7, "spleen": 3}}))
+    rows = [f"images/{name}.png,{number},ill" for number, name in enumerate(NAMES, 1)]
+    (data / "labels.csv").write_text("\n".join(["image,patient,diagnosis", *rows]))
+    (data / "opt-out.txt").write_text("1, 5")
+
+    split = federation_at(data).split([files(data)[number - 1] for number in listed], [f"own{n}" for n in listed])
+
+    used = {file.stem for file in (*split.training, *split.validation, *split.test)}
+    assert used == set(NAMES) - {NAMES[0], NAMES[4]}
+
+
 def test_an_unknown_format_stops_the_site_only_if_a_table_names_the_patient(tmp_path):
     cases = [tmp_path / f"{name}.h5" for name in NAMES]
     (tmp_path / "opt-out.txt").write_text("P501")
