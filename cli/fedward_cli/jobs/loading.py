@@ -185,15 +185,18 @@ def _rescored_sites(loaded: JobFile) -> frozenset[str]:
     only_tests = spec.rounds.count == 0 and set(spec.evaluation.external_sites or ()) >= loaded.policies.keys()
     if not (loaded.weights and only_tests and spec.built_in_task):
         return frozenset()
-    from fedward_cli.folders.model_history import ModelHistory, sites_that_trained
-    from fedward_cli.folders.trained_model import has_cohorts
+    from fedward_cli.folders.model_history import ModelHistory
+    from fedward_cli.folders.trained_model import has_cohorts, lineage_of
 
     if not has_cohorts(loaded.weights):
         return frozenset()
-    trained = ModelHistory.of(loaded.weights).folders()
-    on_cluster = {site for site, folder in sites_that_trained(loaded.weights).items() if folder is None}
+    history = ModelHistory.of(loaded.weights)
+    recorded = {site.plan.job.uid for site in history.sites}
+    # These sites have also trained on a cluster, or in a run that has been deleted.
+    unrecorded = {site for each in lineage_of(loaded.weights) if each.job.uid not in recorded for site in each.sites}
+    trained = history.folders() - {site.data for site in history.sites if site.name in unrecorded}
     try:
-        return frozenset(site for site, folder in loaded.data_folders().items() if folder in trained) - on_cluster
+        return frozenset(site for site, folder in loaded.data_folders().items() if folder in trained) - unrecorded
     except InputError:  # a job for a cluster has no folders
         return frozenset()
 

@@ -58,11 +58,13 @@ class Overlap:
 
     Attributes:
         known: By site, the pseudonyms of the cases whose patients a training site of an earlier run had in any split.
+        tested_scans: The fingerprints of the scans that were test cases at such a site.
     """
 
     seen: list[SeenCase] = field(default_factory=list)
     gaps: set[Gap] = field(default_factory=set)
     known: dict[str, set[str]] = field(default_factory=dict)
+    tested_scans: set[str] = field(default_factory=set)
 
 
 def cohorts_of(folder: Folder, plan: Plan) -> dict[str, Cohort]:
@@ -125,6 +127,8 @@ def overlap_with_ancestors(folder: Folder, plan: Plan, cohorts: Mapping[str, Coh
     if not earlier:
         return overlap
 
+    for _, cohort in earlier:
+        overlap.tested_scans |= {each.image for each in cohort.members if each.split == Split.TEST}
     similar = _near_duplicates(scored, earlier, overlap.gaps)
     for site, cohort in scored:
         known: list[Member] = []

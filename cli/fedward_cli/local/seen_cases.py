@@ -6,7 +6,7 @@ different sites, and lists what it finds in each site's `CohortFolder` before th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from fedward_cli.errors import InputError, visible
@@ -14,7 +14,14 @@ from fedward_cli.folders.model_history import sites_of_run
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.cohorts import ensure_key
-from fedward_cli.local.overlap import Gap, cohorts_of, initial_history, overlap_with_ancestors, overlap_within_run
+from fedward_cli.local.overlap import (
+    Gap,
+    Overlap,
+    cohorts_of,
+    initial_history,
+    overlap_with_ancestors,
+    overlap_within_run,
+)
 from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.cohort import Cohort, Member
 from fedward_protocol.datasets.enrolment import CohortFolder
@@ -59,10 +66,11 @@ def leave_out_seen_cases(
     expected = {site.name: expected_cases(site, job.min_cases[site.name]) for site in waiting}
     cohorts |= {site: Cohort(members=tuple(case.member for case in cases)) for site, cases in expected.items()}
     earlier = overlap_with_ancestors(folder, plan, cohorts)
-    if Gap.NO_COHORT in earlier.gaps:
-        _refuse_training_folders(folder, job, plan)
+    rescored = _rescored_sites(folder, job, plan)
+    _refuse_unknown_patients({site: cases for site, cases in expected.items() if site in rescored}, earlier)
     seen = earlier.seen
-    if may_be_private(plan.training, plan.evaluation, plan.model.script):
+    is_private = may_be_private(plan.training, plan.evaluation, plan.model.script)
+    if is_private:
         # One patient's scan must not decide whether another is scored.
         seen = [each for each in seen if not each.is_near_duplicate]
     else:
@@ -71,26 +79,38 @@ def leave_out_seen_cases(
     for site, cases in expected.items():
         members = {each.member for each in seen if each.site == site}
         left_out = _left_out(cases, members, is_external=plan.is_external(site))
+        has = "has"
+        if site in rescored and (is_private or earlier.gaps):
+            # Any other scan may be a training patient's, exported again under a new name.
+            known = set(left_out)
+            left_out = [case for case in cases if case in known or case.member.image not in earlier.tested_scans]
+            if len(left_out) > len(known):
+                has = "may have"
         if left_out and len(left_out) == len(cases):
             raise InputError(
-                f"{site}: the model has seen every case, so none is left to score; test it on other patients"
+                f"{site}: the model {has} seen every case, so none is left to score; test it on other patients"
             )
         listing = CohortFolder.of_trainer(folder.trainer(site)).seen
         listing.unlink(missing_ok=True)
         if left_out:
             write_file(listing, "".join(f"{case.member.case}\n" for case in left_out))
             names = listed([case.name for case in left_out], 3)
-            cause = "because the model has seen their patients or scans"
+            cause = f"because the model {has} seen their patients or scans"
             say(visible(f"note: {site}: {plural(len(left_out), 'case')} left out of the scores, {cause} ({names})"))
 
 
-def _refuse_training_folders(folder: Folder, job: JobFile, plan: Plan) -> None:
+def _rescored_sites(folder: Folder, job: JobFile, plan: Plan) -> set[str]:
+    """Return the external sites whose folders have trained `model.initial`."""
     trained = initial_history(folder).folders()
-    for site in plan.evaluation.external_sites or ():
-        if job.data_folder(site) in trained:
+    return {site for site in plan.evaluation.external_sites or () if job.data_folder(site) in trained}
+
+
+def _refuse_unknown_patients(rescored: Mapping[str, Sequence[ExpectedCase]], earlier: Overlap) -> None:
+    for site, cases in rescored.items():
+        if Gap.NO_COHORT in earlier.gaps or not cases:
             raise InputError(
-                f"{site}: the model was trained on this dataset, and one of its runs has no record of the patients; "
-                "test it on other patients"
+                f"{site}: the model was trained on this dataset, and its patients cannot be compared with those of "
+                "each of the model's runs; test it on other patients"
             )
 
 

@@ -239,3 +239,45 @@ def test_only_another_hospital_is_external(tmp_path, north, east, options, are_h
     assert is_held_out_set(second, {first}) != are_hospitals
     assert not is_held_out_set(east, {first})
     assert not is_held_out_set(test, {east})
+
+
+def rescored(tmp_path, north, model):
+    return scored_at_east(tmp_path, {"east": north}, model)[0]
+
+
+def export_again(folder, old, new, scan):
+    for kind in ("images", "masks"):
+        (folder / kind / f"{old}.nii").unlink()
+    write_scans(folder, {new: scan})
+
+
+@pytest.mark.parametrize("model", ["trained", "pooled", "continued"])
+def test_a_training_folder_is_scored_on_its_held_out_and_new_patients(request, tmp_path, north, model):
+    run = request.getfixturevalue(model)
+    (north / "split.json").unlink()
+    write_scans(north, {"new": scan_of(20)})
+    assert rescored(tmp_path, north, run) == {"fay", "new"}
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_a_training_patient_is_not_scored_under_a_new_name(tmp_path, trained, north, is_changed):
+    (north / "split.json").unlink()
+    export_again(north, "ann", "one", scan_of(0, is_brighter=is_changed))
+    export_again(north, "fay", "two", scan_of(5))
+    assert rescored(tmp_path, north, trained) == {"two"}
+
+
+def test_a_changed_training_scan_is_not_scored_under_the_name_of_a_test_patient(tmp_path, trained, north):
+    (north / "split.json").unlink()
+    export_again(north, "ann", "fay", scan_of(0, is_brighter=True))
+    with pytest.raises(InputError, match="none is left to score"):
+        rescored(tmp_path, north, trained)
+
+
+def test_a_folder_is_not_scored_again_if_a_run_that_it_has_trained_is_gone(tmp_path, trained, north):
+    trained.model.touch()
+    second = recorded_run(tmp_path / "second", {"north": north}, trained, data=HAS_TEST)
+    second.model.touch()
+    shutil.rmtree(trained.out)
+    with pytest.raises(InputError, match="so that site is not external"):
+        evaluation_job(second.out, [f"west={north}"])
