@@ -119,7 +119,7 @@ def result_of(
     scores = tuple(score for scored in scored_splits for score in scored.scores())
     if regions:
         scores = with_clinical_scores_last(scores)
-    of_scans = [ScanScores(split, by_name, status.thresholds) for split, by_name in evaluations.items()]
+    of_scans = [ScanScores(split, by_name, status.thresholds) for split, by_name in shown.items()]
     scores += tuple(score for scored in of_scans for score in scored.scores())
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
     validated = evaluations.get("validation", {})

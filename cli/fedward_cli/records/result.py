@@ -11,7 +11,15 @@ from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.records.files import Amount, AttemptNumber, Count, Duration, Moment, Number, Value
 from fedward_cli.records.metrics import Metrics
 from fedward_cli.records.patients import PatientCount
-from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, SubgroupScore
+from fedward_cli.records.scores import (
+    CalibrationCurve,
+    Heterogeneity,
+    MistakenCases,
+    RocCurve,
+    Score,
+    Split,
+    SubgroupScore,
+)
 from fedward_protocol.classifier import show_choice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.datasets.traits import Trait
@@ -436,6 +444,12 @@ class Result(Record):
     def scored_masks(self) -> str:
         """The name of the folder of masks that was scored instead of a model; empty for any other run."""
         return self.network.masks if self.network else ""
+
+    def sites_of(self, split: Split) -> list[SiteResult]:
+        """Return the sites whose patients the scores of a split can cover."""
+        if self.scored_masks:
+            return list(self.sites) if split == "test" else []
+        return [site for site in self.sites if site.is_external == (split == "external")]
 
     @property
     def unfitted_sites(self) -> dict[str, int]:

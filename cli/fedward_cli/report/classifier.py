@@ -46,7 +46,7 @@ def matrices_of(split: SplitScores, result: Result) -> list[ClassMatrix]:
     """Return the counts of each target that has more than two classes."""
     mistakes = [each for each in result.mistakes if each.split == split.split]
     # A site that withheld everything has no scores, but its cases are missing too.
-    expected = [site.name for site in result.sites if site.is_external == (split.split == "external")]
+    expected = [site.name for site in result.sites_of(split.split)]
     sites = list(dict.fromkeys([*split.sites, *expected]))
     return list(class_matrices(split.matrices, mistakes, split.labels, sites, result.decision_rule))
 

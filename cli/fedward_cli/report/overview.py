@@ -17,7 +17,7 @@ def scale(score: Score, result: Result) -> str:
     direction = result.direction_of(score.metric)
     known = known_metric(wording.unmixed(score.metric))
     if direction and known and known.limits and result.is_built_in:  # a program may report per cent
-        return f"A perfect model scores {known.limits[direction > 0]:g}."
+        return f"A perfect {'mask' if result.scored_masks else 'model'} scores {known.limits[direction > 0]:g}."
     return {1: "Higher is better.", -1: "Lower is better."}.get(direction, "")
 
 

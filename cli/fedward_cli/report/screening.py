@@ -60,7 +60,9 @@ def scan_answers(result: Result, board: Sequence[SplitScores]) -> list[ScanAnswe
 
 def rules(result: Result) -> Iterator[str]:
     """Yield a sentence for each scored region: when a scan is positive, and where that rule comes from."""
-    if task := result.task_record:
+    if result.scored_masks:
+        yield "A scan is positive with any mark."
+    elif task := result.task_record:
         yield from map(task.size_rule, sorted({score.label for score in result.scores if result.is_of_scans(score)}))
 
 

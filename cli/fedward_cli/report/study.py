@@ -86,6 +86,8 @@ def study_section(result: Result, board: list[SplitScores], settings: Mapping[st
     if any(stated.values()):
         introduction = "The researcher described the study to the hospitals as follows. Fedward cannot check this."
         statement = [(name, text or "not stated") for name, text in stated.items()]
+    elif result.scored_masks:
+        introduction = "The masks were made outside this evaluation. Describe the tool or reader that made them."
     elif settings:
         introduction = 'The job states no title, purpose, contact or ethics approval. Set "study" in the job file.'
     else:
@@ -110,8 +112,8 @@ def split_sizes(result: Result, board: list[SplitScores]) -> dict[str, dict[str,
     columns = {"training": {site.name: _training(site, result) for site in counted}}
     members: dict[Split, list[SiteResult]] = {
         "validation": trained,
-        "test": trained if "test" in scored else [],
-        "external": [site for site in result.sites if site.is_external],
+        "test": result.sites_of("test") if "test" in scored else [],
+        "external": result.sites_of("external"),
     }
     for split, sites in members.items():
         scores = scored.get(split)

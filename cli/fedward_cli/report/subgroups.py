@@ -68,7 +68,7 @@ def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
             if main in row:
                 row.pop(wording.MIXED.get(main, ""), None)
         scores = [score for row in rows.values() for score in row.values()]
-        sites = sum(site.is_external == (split == "external") for site in result.sites)
+        sites = len(result.sites_of(split))
         differences = _differences(list(rows.values()), main, result)
         notes = list(_notes(scores, sites))
         if any(wording.MIXED.get(main) in row for row in rows.values()):

@@ -302,7 +302,7 @@ def overlap_of(split: Split, result: Result) -> OverlapState | None:
     if split == "validation":
         return None
     is_external = split == "external"
-    of_sites = {site.test_overlap for site in result.sites if site.is_external == is_external}
+    of_sites = {site.test_overlap for site in result.sites_of(split)}
     if "found" in of_sites:
         return "found"
     if "unknown" in of_sites:
