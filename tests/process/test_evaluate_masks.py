@@ -73,6 +73,10 @@ def test_masks_are_paired_with_a_run_and_corrected_ground_truth_is_scored_again(
     score = overall(tool)
     assert (score.split, score.cases, score.value) == ("test", 4, pytest.approx(expected, abs=1e-4))
     assert "external" not in printed.lower()
+    assert {each.split for each in read_result(tool).scores} == {"test"}
+    assert "test,north,all,,,4" in (tool / "tables/patients.csv").read_text()
+    assert "lacks the plan" not in (tool / "report.html").read_text()
+    assert "Dice on 4 test" in fedward("report", tool, run)
     assert not {"model.safetensors", "bundle", "model-card.md"} & {path.name for path in tool.iterdir()}
     assert "no model" in fedward("predict", tool, north / "images", "--out", tmp_path / "labels", code=2)
     own = np.mean([float(case_rows(run, "north")[f"case{number}"]["dice"]) for number in tested])
@@ -110,7 +114,16 @@ def test_volumes_are_scored_by_the_names_of_the_labels_that_their_folder_declare
     assert (float(row["dice_liver"]), float(row["dice_spleen"])) == pytest.approx((2 / 3, 1), abs=1e-4)
     assert float(row["hd95_liver"]) == pytest.approx(4)
 
+    (masks / "dataset.json").write_text(json.dumps(described | {"labels": {"background": 0, "lien": 1, "hepar": 2}}))
+    with pytest.raises(InputError, match="but the ground truth has liver, spleen"):
+        evaluation_job(masks, [str(site)])
+
     (masks / "dataset.json").unlink()
+    (masks / "volumes.csv").write_text("case,region,value,voxels,label_voxels,scan,note\nc0,liver,2,9,9,c0,\n")
+    with pytest.raises(InputError, match="has the value 2 for liver"):
+        evaluation_job(masks, [str(site)])
+
+    (masks / "volumes.csv").unlink()
     save(masks / "c1.nii.gz", 3 * predicted)
     assert "c1.nii.gz: has the value 3" in fedward("evaluate", masks, site, "--out", tmp_path / "unnamed", code=1)
 
@@ -134,3 +147,34 @@ def test_sites_with_the_same_names_need_a_subfolder_each(tmp_path):
     for name in ("north", "south"):
         shutil.copytree(flat, tmp_path / "masks" / name)
     assert evaluation_job(tmp_path / "masks", sites).masks.keys() == {"north", "south"}
+
+
+def test_overlapping_structures_are_scored_whole_from_a_mask_each(tmp_path):
+    site, masks = tmp_path / "site", tmp_path / "predicted"
+    for number in range(3):
+        lung, opacity = np.zeros((2, *draw(number)[1].shape))
+        lung[4:20, 4:20] = opacity[12:28, 4:20] = 1
+        save(site / f"images/case{number}.png", draw(number)[0])
+        save(masks / f"case{number}.png", np.where(opacity, 2, lung))
+        for folder in (site, masks):
+            save(folder / f"masks/lung/case{number}.png", lung)
+            save(folder / f"masks/opacity/case{number}.png", opacity)
+        save(masks / f"masks/opacity/case{number}.png", opacity * lung)
+    described = {"scanPath": "images/{case}.png", "maskPath": "masks/{label}/{case}.png"}
+    (site / "dataset.json").write_text(json.dumps(described))
+
+    api.evaluate(masks, site, out=tmp_path / "out", quiet=True)
+
+    row = case_rows(tmp_path / "out", "site")["case0"]
+    assert (float(row["dice_lung"]), float(row["dice_opacity"])) == pytest.approx((1, 2 / 3), abs=1e-4)
+
+
+def test_two_files_for_one_case_and_swapped_arguments_are_refused(tmp_path):
+    north = write_site(tmp_path / "north", range(3))
+    masks = write_masks(tmp_path / "masks", range(3))
+    with pytest.raises(InputError, match="name them first"):
+        evaluation_job(north, [str(masks)])
+
+    (masks / "case0.seg.nrrd").write_text("NRRD0004")
+    with pytest.raises(InputError, match="could both be the mask"):
+        evaluation_job(masks, [str(north)])

@@ -18,21 +18,27 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.overrides import Override
+from fedward_cli.prediction.lesion_masks import read_regions
+from fedward_cli.prediction.output import VOLUMES
 from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.wording import plural
 from fedward_cli.runs import Run
 from fedward_imaging.cpu import reading_threads
 from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.opening import case_reader, open_dataset
+from fedward_imaging.datasets.regions import used_labels
 from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.segmentation.given_masks import DECLARE_LABELS, MaskFolder
+from fedward_imaging.io.reading import companions
+from fedward_imaging.segmentation.given_masks import DECLARE_LABELS, LABEL_MAP, MaskFolder
 from fedward_imaging.survey.site import survey
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.pools import case_key
 from fedward_protocol.datasets.scored_masks import ScoredMasks
 from fedward_protocol.files import digest_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.model import GIVEN_MASKS
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import Split
 from fedward_protocol.tasks import task_of_job
 from fedward_protocol.text import listed
@@ -44,6 +50,9 @@ _SETTINGS_OF_SCORES = {
 }
 """The fields of a run's plan that decide what its scores mean, such as the pixels in which distances are measured."""
 _UNUSED_PATCH = 32
+
+_Found = dict[str, dict[str, Path]]
+"""The files of each of a site's cases, as `MaskFolder.files_of` returns them."""
 
 
 def masks_job(
@@ -61,7 +70,7 @@ def masks_job(
         masks = MaskFolder(path.absolute())
     except RefusedError as error:
         raise InputError(f"{path}: {error}") from error
-    if masks.is_empty:
+    if not masks.names:
         raise InputError(f"No trained model and no masks found in {path}.")
     wanted = None
     if patients_of:
@@ -80,9 +89,15 @@ def masks_job(
 
     plan = load({}).plan()
     sites = {site: _Site.open(site, folder, plan) for site, folder in folders.items()}
-    _check_labels(masks, sites)
     found = {name: _masks_at(masks, site, wanted[name] if wanted else None) for name, site in sites.items()}
     _check_one_case_each(found)
+    with_label_maps = [sites[name] for name, own in found.items() if any(LABEL_MAP in each for each in own.values())]
+    if masks.labels:
+        _check_named_labels(masks, with_label_maps, plan)
+    else:
+        _check_values(with_label_maps)
+        for site in with_label_maps:
+            _check_predicted_values(site, found[site.name])
     scored = {site: ScoredMasks(folder=masks.root, cases=frozenset(map(case_key, own))) for site, own in found.items()}
     return replace(load({"folder": masks.root.name, "digest": _digest(masks, found)}), masks=scored)
 
@@ -115,6 +130,9 @@ def _settings_from_data(folders: Mapping[str, Path]) -> dict[str, Any]:
         try:
             surveyed = survey(folder, task=task, threads=reading_threads(), min_cases=1, is_external=True)
         except RefusedError as error:
+            if error.reason == Reason.DATASET_FORMAT_UNKNOWN:
+                hint = "If this is the model, or these are the masks to score, name them first."
+                raise InputError(f"{site}: {error}", hint) from error
             raise InputError(f"{site}: {error}") from error
         if surveyed.statistics is None:
             raise InputError(f"{site} has no usable data; for details run: fedward data check {folder}")
@@ -129,12 +147,13 @@ def _settings_from_data(folders: Mapping[str, Path]) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class _Site:
-    """A dataset's usable cases, those of them that it declares as its test, and the values of its labels."""
+    """A dataset's usable cases, those of them that it declares as its test, and its labels."""
 
     name: str
     cases: Sequence[Case]
     declared_test: set[str]
     labels: Mapping[str, frozenset[int]]
+    scored_labels: set[str]
 
     @classmethod
     def open(cls, name: str, folder: Path, plan: Plan) -> _Site:
@@ -142,18 +161,43 @@ class _Site:
             dataset = open_dataset(folder, Selection.for_job(plan, is_external=True))
             checked = dataset.check(case_reader(dataset.channels, reading_threads()))
             declared_test = {case.name for case in dataset.declared() if case.split is Split.TEST}
+            scored_labels = used_labels(dataset.table.labels, plan.data)
         except RefusedError as error:
             raise InputError(f"{name}: {error}") from error
         cases = [each.case for each in checked.cases if each.split is Split.TEST]
-        return cls(name, cases, declared_test & {case.name for case in cases}, dataset.table.labels)
+        return cls(name, cases, declared_test & {case.name for case in cases}, dataset.table.labels, scored_labels)
 
 
-def _check_labels(masks: MaskFolder, sites: Mapping[str, _Site]) -> None:
-    """Refuse masks that could number their labels in more than one way."""
-    if masks.labels:
+def _check_named_labels(masks: MaskFolder, sites: Sequence[_Site], plan: Plan) -> None:
+    if not sites:
         return
+    try:
+        used_labels(masks.labels, plan.data)
+    except RefusedError as error:
+        wanted = sorted({label for site in sites for label in site.scored_labels})
+        raise InputError(
+            f"{masks.root / DESCRIPTION}: names the labels {listed(masks.labels)}, but the ground truth has "
+            f"{listed(wanted)}; give them the same names"
+        ) from error
+
+
+def _check_predicted_values(site: _Site, found: _Found) -> None:
+    """Refuse the label maps of `fedward predict` if they have the values of another dataset."""
+    own = {label_name(label): values for label, values in site.labels.items()}
+    for folder in {files[LABEL_MAP].parent for files in found.values() if LABEL_MAP in files}:
+        regions = {region.name: region.value for each in read_regions(folder / VOLUMES).values() for region in each}
+        for name, value in regions.items():
+            if len(own) > 1 and value not in own.get(label_name(name), {value}):
+                raise InputError(
+                    f"{folder}: has the value {value} for {name}, unlike {site.name}; predict again with "
+                    "--labels-from DATASET, or evaluate the model itself"
+                )
+
+
+def _check_values(sites: Sequence[_Site]) -> None:
+    """Refuse label maps that could number their labels in more than one way."""
     values: dict[str, frozenset[int]] = {}
-    for site in sites.values():
+    for site in sites:
         if len(site.labels) > 1 and any(case.masks for case in site.cases):
             raise InputError(f"{site.name} has a file for each label, and so no label values; {DECLARE_LABELS}")
         for label, own in site.labels.items():
@@ -161,17 +205,23 @@ def _check_labels(masks: MaskFolder, sites: Mapping[str, _Site]) -> None:
                 raise InputError(f"the datasets give {label} different values; {DECLARE_LABELS}")
 
 
-def _masks_at(masks: MaskFolder, site: _Site, wanted: set[str] | None) -> dict[str, Path]:
-    """Return the mask of each case to score. A tool may write none where it finds nothing, so none may be missing."""
-    found = {case.name: masks.mask_of(site.name, case) for case in site.cases if wanted is None or case.name in wanted}
-    present = {name: path for name, path in found.items() if path}
+def _masks_at(masks: MaskFolder, site: _Site, wanted: set[str] | None) -> _Found:
+    """Return the files of each case to score. A tool may write none where it finds nothing, so none may be missing."""
+    cases = [case for case in site.cases if wanted is None or case.name in wanted]
+    try:
+        found = {case.name: masks.files_of(site.name, case, site.scored_labels) for case in cases}
+    except RefusedError as error:
+        raise InputError(error.detail) from error
+    present = {name: files for name, files in found.items() if files}
     if present and (len(present) == len(found) or (wanted is None and present.keys() == site.declared_test)):
         return present
     if not found:
         raise InputError(f"{site.name}: has none of the cases to score")
     missing = [name for name in found if name not in present]
     remedy = "Add a mask that is named like each case, and an empty one where nothing was found."
-    if wanted is None:
+    if not present:
+        remedy = f"Name each mask like its case. Their names are {listed(masks.names, 3)}."
+    elif wanted is None:
         remedy += " To score only the test patients of a run, add --patients-of RUN."
     raise InputError(
         f"{site.name}: {masks.root} has no mask for {len(missing)} of {plural(len(found), 'case')} "
@@ -179,10 +229,11 @@ def _masks_at(masks: MaskFolder, site: _Site, wanted: set[str] | None) -> dict[s
     )
 
 
-def _check_one_case_each(found: Mapping[str, Mapping[str, Path]]) -> None:
+def _check_one_case_each(found: Mapping[str, _Found]) -> None:
     owners: dict[Path, str] = {}
     for site, own in found.items():
-        for case, path in own.items():
+        for case, files in own.items():
+            path = min(files.values())
             owner = f"{case} of {site}"
             if owners.setdefault(path, owner) != owner:
                 raise InputError(
@@ -191,10 +242,13 @@ def _check_one_case_each(found: Mapping[str, Mapping[str, Path]]) -> None:
                 )
 
 
-def _digest(masks: MaskFolder, found: Mapping[str, Mapping[str, Path]]) -> str:
+def _digest(masks: MaskFolder, found: Mapping[str, _Found]) -> str:
     """Return a digest of the masks. It is part of the plan, so that changed masks never get the earlier scores."""
     digest = hashlib.sha256(ascii({name: sorted(values) for name, values in masks.labels.items()}).encode())
     for site, own in sorted(found.items()):
-        for case, path in sorted(own.items()):
-            digest.update(f"{site}/{case_key(case)}".encode() + digest_file(path).digest)
+        for case, files in sorted(own.items()):
+            for label, path in files.items():
+                digest.update(f"{site}/{case_key(case)}/{label}".encode())
+                for part in (path, *companions(path)):
+                    digest.update(digest_file(part).digest)
     return digest.hexdigest()

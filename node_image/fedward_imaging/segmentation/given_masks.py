@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,16 +12,20 @@ from fedward_imaging.datasets.checking.label_maps import read_label_map
 from fedward_imaging.datasets.checking.scans import Scan, with_images
 from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.inputs import distinct_images
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.io.formats import without_ending
 from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 
 DECLARE_LABELS = f'name the values of the masks under "labels" in a {DESCRIPTION} beside them'
+LABEL_MAP = ""
+"""The key of a case's file that holds all labels. Any other key is the one label that a file holds."""
+_MASK_OF_ONE_LABEL = ("masks/{label}/{case}", "{label}/{case}", "{case}/{label}")
+"""The first is written by `fedward predict`, and the last by TotalSegmentator."""
 
 
 class MaskFolder:
-    """The label maps below a folder. They have the dataset's label values, unless a dataset.json names their own.
+    """The masks below a folder. Label maps have the dataset's values, unless a dataset.json names their own.
 
     Attributes:
         labels: The values that the dataset.json names; none without it.
@@ -34,29 +39,59 @@ class MaskFolder:
         snapshot = Snapshot.take(root)
         self.labels = snapshot.description.labels
         self._background = snapshot.description.background
-        self._by_name = {_name_of(path.relative_to(root).parts): path for path in distinct_images(snapshot.files)}
+        self._by_name: dict[str, list[Path]] = defaultdict(list)
+        for path in distinct_images(snapshot.files):
+            self._by_name[_name_of(path.relative_to(root).parts)].append(path)
 
     @property
-    def is_empty(self) -> bool:
-        return not self._by_name
+    def names(self) -> list[str]:
+        """The paths of the masks in the folder, without their endings."""
+        return sorted(self._by_name)
 
-    def mask_of(self, site: str, case: Case) -> Path | None:
-        """Return the file that is named like a case or one of its files, directly or in a folder named for the site."""
-        names = [case.name, *_names_of_files(case)]
-        candidates = [*(f"{site}/{name}" for name in names), *names]
-        return next((self._by_name[name] for name in candidates if name in self._by_name), None)
+    def files_of(self, site: str, case: Case, labels: Collection[str]) -> dict[str, Path]:
+        """Return a case's mask for each of the `labels`, or else its `LABEL_MAP`, or else nothing.
 
-    def read(self, path: Path, case: Case, truth: Scan, labels: Labels, channels: Sequence[str]) -> Scan:
-        """Return a case with the mask `path` in place of its ground truth. `labels` are those of its dataset.
+        They are named like the case or one of its files, and may lie in a folder that is named for the site.
 
         Raises:
-            RefusedError: the mask cannot be read, does not fit the scan, or has values of unknown meaning.
+            RefusedError: two files have that name.
         """
-        volume = replace(case.label, path=path, channel=None, further=()) if case.label else Volume(path)
-        if self.labels:
+        names = [case.name, *_names_of_files(case)]
+        for pattern in _MASK_OF_ONE_LABEL:
+            found = {}
+            for label in sorted(labels):
+                if path := self._find(site, [pattern.format(label=label, case=name) for name in names]):
+                    found[label] = path
+            if found and len(found) == len(labels):
+                return found
+        path = self._find(site, names)
+        return {LABEL_MAP: path} if path else {}
+
+    def _find(self, site: str, names: Sequence[str]) -> Path | None:
+        for name in (*(f"{site}/{name}" for name in names), *names):
+            if paths := self._by_name.get(name):
+                if len(paths) > 1:
+                    cause = f"{paths[0]} and {paths[1].name} could both be the mask of one case"
+                    raise RefusedError(Reason.CASE_UNREADABLE, cause, "keep only one of them in the folder")
+                return paths[0]
+        return None
+
+    def read(self, files: Mapping[str, Path], case: Case, truth: Scan, labels: Labels, channels: Sequence[str]) -> Scan:
+        """Return a case with its `files_of` in place of its ground truth. `labels` are those of its dataset.
+
+        Raises:
+            RefusedError: a mask cannot be read, does not fit the scan, or has values of unknown meaning.
+        """
+        path = next(iter(files.values()))
+        given = replace(case, label=None, masks={}, is_blank=False, skips_slices=False)
+        if LABEL_MAP not in files:
+            given = replace(given, masks={label: Volume(own) for label, own in files.items()})
+        elif self.labels:
             labels = self.labels
-            volume = Volume(path, background=self._background)
-        given = replace(case, label=volume, masks={}, is_blank=False, skips_slices=False)
+            given = replace(given, label=Volume(path, background=self._background))
+        else:
+            volume = replace(case.label, path=path, channel=None, further=()) if case.label else Volume(path)
+            given = replace(given, label=volume)
         try:
             label_map = read_label_map(given, labels)
             scan = with_images(label_map, given, channels)
@@ -72,7 +107,7 @@ class MaskFolder:
 
 
 def _name_of(parts: Sequence[str]) -> str:
-    return without_ending("/".join(parts))
+    return stem_of("/".join(parts))
 
 
 def _names_of_files(case: Case) -> Iterator[str]:

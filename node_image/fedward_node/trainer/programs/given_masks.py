@@ -13,11 +13,12 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.checking.scans import Scan, read_case, size_of
 from fedward_imaging.datasets.job_cases import Listed, cases_of_job, reported_counts
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.regions import region_codes
+from fedward_imaging.datasets.regions import region_codes, used_labels
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.views.traits import traits_of
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
+from fedward_node.trainer.programs.patient_counts import CountedCase
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol.datasets.pools import case_key
 from fedward_protocol.datasets.scored_masks import ScoredMasks
@@ -64,6 +65,7 @@ def main() -> None:
     federation.set_aside_cases = set_aside
     units = traits_of_units((is_in_pixels(origin.spacing) for _, origin in results), plan)
     federation.traits = traits_of(cases, plan.data) + units
+    groups.report_counts(map(_counted_case, cases, (measured for measured, _ in results)), federation)
 
     names = [(each.case.name, each.patient) for each in cases]
     for task in federation:
@@ -72,14 +74,19 @@ def main() -> None:
         task.submit_test(within_max_metrics(groups.add_to(scores), plan))
 
 
+def _counted_case(listed: Listed[Case], measured: Measured) -> CountedCase:
+    has_finding = any(measured.drawn.values())
+    return CountedCase(listed.case.name, listed.patient, listed.split, [int(has_finding)])
+
+
 def _measure(
     masks: MaskFolder, site: str, channels: Sequence[str], plan: Plan, listed: Listed[Case]
 ) -> tuple[Measured, Origin]:
-    path = masks.mask_of(site, listed.case)
-    if path is None:
+    files = masks.files_of(site, listed.case, used_labels(listed.table.labels, plan.data))
+    if not files:
         raise RefusedError(Reason.LABEL_MISSING, f"a mask has been removed from {masks.root}")
     scan = read_case(listed.table, listed.case, channels)
-    given = masks.read(path, listed.case, scan, listed.table.labels, channels)
+    given = masks.read(files, listed.case, scan, listed.table.labels, channels)
     truth, parts = label_parts(scan, listed.table, plan)
     origin = prepare(scan.image, scan.affine, plan).origin
     dice_only = has_dice_only(scan, listed.table)
