@@ -11,7 +11,13 @@ from pydantic import JsonValue
 
 from fedward_node.gateway.limits.disclosure import Allowance
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.patient_counts import Characteristic, CountsBySplit, PatientCounts, characteristics_of
+from fedward_protocol.datasets.patient_counts import (
+    WITHOUT_FINDING,
+    Characteristic,
+    CountsBySplit,
+    PatientCounts,
+    characteristics_of,
+)
 from fedward_protocol.datasets.small_groups import FEWEST_CHANGES, is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -77,6 +83,9 @@ def _protected(given: CountsBySplit, allowance: Allowance, plan: Plan) -> Counts
         return {}
     min_cases = allowance.min_cases
     large = {split: each for split, each in given.items() if not is_small_group(each.patients, min_cases)}
+    if Split.TEST in large and is_small_group(_count_healthy(large[Split.TEST], plan), min_cases):
+        # The Dice's count leaves them out, so the test's size would reveal them.
+        del large[Split.TEST]
     kept: dict[Split, set[int]] = {split: set() for split in large}
     for characteristic in allowance.counted:
         if characteristic.is_class:
@@ -96,6 +105,14 @@ def _protected(given: CountsBySplit, allowance: Allowance, plan: Plan) -> Counts
         split: PatientCounts(patients=each.patients, by_row={row: each.by_row[row] for row in sorted(kept[split])})
         for split, each in large.items()
     }
+
+
+def _count_healthy(counts: PatientCounts, plan: Plan) -> int:
+    """Return the number of a segmentation's patients without a finding; 0 for a classifier."""
+    if plan.data.has_classes:
+        return 0
+    finding = characteristics_of(plan)[0]
+    return counts.by_row.get(finding.rows[finding.values.index(WITHOUT_FINDING)], 0)
 
 
 def _may_be_few(unscored: int, plan: Plan, min_cases: int) -> bool:

@@ -199,6 +199,14 @@ async def test_the_findings_of_held_out_patients_stay_under_min_cases(site):
     assert found == counts(training=(40, 20, 20), test=(20,))
 
 
+@pytest.mark.parametrize(("healthy", "leaves"), [(0, True), (1, False), (4, False), (5, True)])
+async def test_the_size_of_a_test_does_not_show_its_few_healthy_patients(site, healthy, leaves):
+    """Its scores count only the 12 ill ones."""
+    new_job(site, classifies=False)
+    found = await leaving(site, counts(training=(40, 20, 20), test=(12 + healthy, healthy, 12)), min_cases=5)
+    assert set(found) == ({"training", "test"} if leaves else {"training"})
+
+
 async def test_a_job_repeats_its_counts_but_shows_no_withdrawal(site):
     new_job(site)
     before = counts(training=(40, 22, 18))
