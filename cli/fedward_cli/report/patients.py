@@ -17,6 +17,7 @@ from fedward_cli.runs import Run
 from fedward_node.gateway.scores.patient_counts import ReleasedCounts
 from fedward_protocol.datasets.patient_counts import FINDING, WITH_FINDING, WITHOUT_FINDING
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.scores.clinical import FALSE_LESIONS
 from fedward_protocol.scores.marked_sizes import SCAN_SENSITIVITY
 from fedward_protocol.scores.presence import DICE_PRESENT
 from fedward_protocol.text import listed
@@ -112,13 +113,20 @@ def _counts(result: Result, site: str, split: str, size: SplitSize, released: Se
     for each in released:
         if each.split == own_split:
             counts[_Row(each.column, each.value, each.is_class)] = each.patients
-    if counts[_ALL] is None and not size.has_noise:
+    if counts[_ALL] is None and not size.has_noise and not _may_omit_healthy(result, site, split):
         is_declared = site not in result.sites_with(Trait.PATIENTS_UNDECLARED)
         counts[_ALL] = size.patients if is_declared else size.cases
     for row, patients in _scored_classes(result, site, split, counts[_ALL]):
         if counts.get(row) is None:
             counts[row] = patients
     return _with_other_groups(counts)
+
+
+def _may_omit_healthy(result: Result, site: str, split: str) -> bool:
+    """Return whether a segmentation's test has no score that also counts the unmarked healthy patients."""
+    if not result.regions or split not in ("test", "external"):
+        return False
+    return not any((score.site, score.split, score.metric) == (site, split, FALSE_LESIONS) for score in result.scores)
 
 
 def _scored_classes(result: Result, site: str, split: str, total: int | None) -> Iterator[tuple[_Row, int]]:
@@ -197,9 +205,9 @@ def _notes(
     yield 'A dash is an unknown number, and "at least" leaves out the hospitals that have not sent theirs.'
     if silent := [site for site, counts in released.items() if not counts]:
         yield (
-            f"The numbers of {listed(silent)} are only those of the scores. A hospital sends no others with noise or "
-            "a budget, in a job that was planned for version 0.12, or if its patients differ by only a few from "
-            "those of an earlier job."
+            f"The numbers of {listed(silent)} are only those of the scores. A hospital sends no others if its policy "
+            "withholds them, in a job with noise or one that was planned for version 0.12, or if its patients differ "
+            "by only a few from those of an earlier job."
         )
     if any(each.patients is None for counts in released.values() for each in counts):
         yield (

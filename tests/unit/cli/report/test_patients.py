@@ -1,6 +1,7 @@
 """The table of patients by split, hospital, class and subgroup."""
 
-from tests.unit.cli.report.scored_runs import MODEL, classified, ended, predictions, read_csv, texts
+import pytest
+from tests.unit.cli.report.scored_runs import MODEL, classified, ended, per_case, predictions, read_csv, texts
 from tests.unit.protocol.job_tokens import job_token
 
 from fedward_cli.folders.run import Folder
@@ -14,6 +15,7 @@ JOB = {
     "model": {"task": "classification", "network": {"name": "DINOv2"}},
     "data": {"dataset": "scans", "testFraction": 0.2, "targets": [{"name": "diagnosis", "classes": ["0", "1"]}]},
     "evaluation": {"subgroups": {"age": ["20-29", "=30"]}},
+    "sendsCountsAndSizes": True,
 }
 
 
@@ -82,12 +84,23 @@ def test_a_site_without_counts_gives_those_of_its_scores(tmp_path):
     assert column_of(tmp_path, "training")["patients"] == "at least 60"
 
 
+@pytest.mark.parametrize(("of_everyone", "expected"), [({}, "at least 20"), ({"false_lesions": [0, 1, 0, 2]}, "24")])
+def test_a_dice_does_not_count_a_tests_patients(tmp_path, of_everyone, expected):
+    """It leaves out the healthy patients whom the model has not marked."""
+    statuses = [pb.SiteStatus(name="new", patients=count_messages(counts(test=(20,)))), pb.SiteStatus(name="old")]
+    tests = dict.fromkeys(("new", "old"), per_case(dice=[0.5, 0.6, 0.7], **of_everyone))
+    data = {"dataset": "scans", "testFraction": 0.2, "regions": {"cyst": ["cyst"]}}
+    ended(tmp_path, {}, tests, MODEL.digest, statuses, model={"network": {}}, data=data)
+    assert column_of(tmp_path, "test")["patients"] == expected
+
+
 def test_only_a_local_run_has_the_training_patients_that_secure_aggregation_hides(tmp_path):
     own = counts(training=(60, 45, 15, 30, 30), test=(20, 14, 6, 10, 10))
     sent = {site: {Split.TEST: own[Split.TEST]} for site in ("east", "north", "south")}
     rounds = {"count": 1, "quorum": 3, "deadlineS": 60, "graceS": 1}
     report(tmp_path, sent, aggregation={"algorithm": "FedAvg", "secure": True}, rounds=rounds)
     assert set(column_of(tmp_path, "training").values()) == {"–"}
+    assert all("With secure aggregation, the numbers of training" in text for text in texts(tmp_path)[1:])
 
     folder = Folder(tmp_path)
     plan = folder.read_plan()
