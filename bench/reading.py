@@ -2,18 +2,17 @@
 
 from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case, Checked, T
-from fedward_imaging.datasets.checking.checks import check
-from fedward_imaging.datasets.checking.scans import Scan
+from fedward_imaging.datasets import Case, CaseTable, Checked, Selection, wanted_channels
+from fedward_imaging.datasets.checking import Scan, check
 from fedward_imaging.datasets.job_cases import JobCases, cases_of_job
-from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.classified_cases import Example, examples_of_job
+from fedward_imaging.datasets.views import Example, examples_of_job
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data
+
+T = TypeVar("T")
 
 
 def cases_by_split(root: Path, data: Data, seed: int) -> dict[str, list[Case]]:

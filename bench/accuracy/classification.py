@@ -39,7 +39,7 @@ from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.classification.private_fit import PrivateFit
-from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets import Selection
 from fedward_imaging.training.pretrained import find_weights
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol.classifier import head_inputs, logit_counts

@@ -13,9 +13,8 @@ from scipy import ndimage
 
 from bench.commands import FEDWARD, cpu_seconds
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case, Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 
 TEST_SHARE = 0.25
 SHARES = {"north": 124, "south": 51, "east": 29, "west": 15}

@@ -25,9 +25,8 @@ from bench import Row
 from bench.accuracy.hospitals import FEDERATED, read_plan, test_images
 from bench.accuracy.scorer import read
 from bench.commands import FEDWARD
-from fedward_imaging.datasets.checking.colours import colour_index
+from fedward_imaging.datasets import Selection, colour_index
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.io.reading import read_file
 from fedward_imaging.samples import evenly
 from fedward_imaging.segmentation.scores import dice

@@ -44,7 +44,7 @@ from fedward_imaging.classification.heat_maps import class_direction
 from fedward_imaging.classification.inference import FrozenFeatures, LinearClassifier
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.classification.private_fit import PrivateFit
-from fedward_imaging.datasets.checking.scans import read_images
+from fedward_imaging.datasets.checking import read_images
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.prediction_checks.limits import Limits, first_rows
 from fedward_imaging.training.allocation import reuse_freed_memory

@@ -20,8 +20,8 @@ from bench.accuracy.data_sets import DATA_SETS, Sites
 from bench.accuracy.hospitals import FEDERATED, Arm, dice_of, is_among, mean, result_of, test_images
 from bench.accuracy.scorer import read
 from bench.accuracy.spoiling import mask_files, write_mask
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 
 _STEP = 3
 _LACKING_SITE = "du"

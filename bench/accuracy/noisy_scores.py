@@ -13,7 +13,7 @@ from bench import Row
 from fedward.scores import CaseScores
 from fedward_imaging.classification import head
 from fedward_imaging.classification.scores import score_cases
-from fedward_imaging.datasets.views.classified_cases import Example
+from fedward_imaging.datasets.views import Example
 from fedward_node.gateway.scores.noisy_scores import noisy_summary
 from fedward_node.noise import Random
 from fedward_node.trainer.evaluations import single_cases

@@ -33,8 +33,8 @@ from bench.commands import FEDWARD, cpu_seconds
 from bench.reading import cases_by_split
 from fedward_autoconfig.segmentation.networks import FULL_FILTERS
 from fedward_autoconfig.training.momentum import LONGEST_ADVANCE
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.pretrained import MOBILENET_V3
 
 NNUNET = "nnunet"

@@ -9,8 +9,8 @@ import nibabel
 import numpy as np
 from PIL import Image
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 
 
 def read(path: Path) -> np.ndarray:

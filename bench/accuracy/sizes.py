@@ -30,8 +30,8 @@ from bench.accuracy.data_sets import files_of, hospitals_in
 from bench.accuracy.simulation import federate, load_model
 from bench.scoring import score_case
 from fedward_autoconfig.spec.draft import Draft
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.segmentation.cases import Item, load_cases
 from fedward_imaging.segmentation.networks import build_network
 from fedward_imaging.survey import survey

@@ -13,9 +13,8 @@ from PIL import Image
 from scipy import ndimage
 
 from bench.accuracy.scorer import read
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case, Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 
 REPLACED = "replaced"
 _REPLACED_SHARE = 0.05

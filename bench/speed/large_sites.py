@@ -27,9 +27,8 @@ from bench import Row
 from bench.speed.made_up_studies import write_pictures
 from bench.speed.start import FEDWARD
 from fedward_autoconfig.job import configure
+from fedward_imaging.datasets.checking import find_near_copies, signature_of
 from fedward_imaging.datasets.checking.near_duplicates import cases as near_duplicates
-from fedward_imaging.datasets.checking.near_duplicates.search import find_near_copies
-from fedward_imaging.datasets.checking.near_duplicates.signatures import signature_of
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.cohort import MOST_NBYTES, Cohort
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder

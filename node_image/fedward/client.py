@@ -135,7 +135,7 @@ def _traits_of_masks(current: Job) -> tuple[str, ...]:
         return ()
     # A program also runs without the libraries that read scans.
     with suppress(ModuleNotFoundError, RefusedError):
-        from fedward_imaging.datasets.snapshot import Snapshot
+        from fedward_imaging.datasets import Snapshot
 
         if not Snapshot.take(current.folders[0]).images:
             return ()  # and saves half a second of imports

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from fedward_imaging.boxes import Box, bounding_box, shape_of, whole
-from fedward_imaging.datasets.checking.colours import colour_index
+from fedward_imaging.datasets import colour_index
 
 Colour = tuple[int, int, int]
 

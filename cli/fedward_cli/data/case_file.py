@@ -8,9 +8,8 @@ from pathlib import Path
 
 from fedward_cli.data.check import CheckReport
 from fedward_cli.errors import InputError, visible
-from fedward_imaging.datasets.description import DESCRIPTION
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.views.case_file import CASE_FILE, case_file_of
+from fedward_imaging.datasets import DESCRIPTION, explain
+from fedward_imaging.datasets.writing import CASE_FILE, case_file_of
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.files import replacing
 from fedward_protocol.reasons import RefusedError

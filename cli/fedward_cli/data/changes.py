@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedward_cli.report.wording import plural
-from fedward_imaging.datasets.checking.cache.location import file_of_digests
+from fedward_imaging.datasets import file_of_digests
 from fedward_imaging.progress import phase
 from fedward_protocol.datasets.file_digests import FileDigests
 from fedward_protocol.datasets.pools import pooled_folders, read_pool
@@ -32,7 +32,7 @@ class DataFiles:
     """
 
     def __init__(self, root: Path, without: Path | None = None) -> None:
-        from fedward_imaging.datasets.snapshot import Snapshot
+        from fedward_imaging.datasets import Snapshot
 
         self._root = root
         self.sites: dict[str, DataFiles] = {}
@@ -123,8 +123,8 @@ class DataFiles:
 
 def _files_elsewhere(root: Path, files: list[Path]) -> list[Path]:
     """Return the files outside a dataset's folder that its dataset.json or a detached header names."""
-    from fedward_imaging.datasets.reading.nnunet import files_elsewhere
-    from fedward_imaging.datasets.snapshot import Snapshot
+    from fedward_imaging.datasets import Snapshot
+    from fedward_imaging.datasets.writing import files_elsewhere
     from fedward_imaging.io.formats import DETACHED, ending_of
 
     found = []

@@ -16,9 +16,9 @@ from fedward_cli.jobs.findings import by_cause, of_site
 from fedward_cli.report.class_table import class_table
 from fedward_cli.report.comparison import short_names
 from fedward_cli.report.table import Table
-from fedward_imaging.datasets.checking.near_duplicates.cases import SiteCase, notices_between_sites, pairs_of_sites
-from fedward_imaging.datasets.reading.conventions import is_named_scan, mentions_masks
-from fedward_imaging.datasets.refusals import at_site, descriptions_for
+from fedward_imaging.datasets import at_site, descriptions_for
+from fedward_imaging.datasets.checking import SiteCase, notices_between_sites, pairs_of_sites
+from fedward_imaging.datasets.writing import is_named_scan, mentions_masks
 from fedward_imaging.progress import phase
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns

@@ -6,12 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.opening import find_classified
-from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.patients import with_common_patients
-from fedward_imaging.datasets.tables.label_table import TABLE
+from fedward_imaging.datasets import Case, CaseTable, Snapshot
+from fedward_imaging.datasets.opening import find_classified, with_common_patients
+from fedward_imaging.datasets.writing import TABLE
 from fedward_imaging.survey.classes import class_notices, count_classes
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import compare_classes

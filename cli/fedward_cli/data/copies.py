@@ -11,8 +11,7 @@ from pathlib import Path
 from fedward_cli.data.changes import DataFiles
 from fedward_cli.errors import InputError
 from fedward_cli.records import Problem, Record, parse, write_record
-from fedward_imaging.datasets.parsing.workbooks import WorkbookError, read_sheets
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets import explain
 from fedward_protocol.datasets.consent_columns import dissent_in
 from fedward_protocol.datasets.opt_out_files import find_lists
 from fedward_protocol.datasets.opt_outs import read_opt_outs
@@ -193,6 +192,8 @@ def _dissent_in_workbooks(source: Path) -> Iterator[str]:
 
     Neither is an error here, because only reading the dataset shows which workbooks it uses.
     """
+    from fedward_imaging.datasets.writing import WorkbookError, read_sheets  # slow: imports the readers of images
+
     for path in find_lists(source, endings=(".xlsx",)):
         if path.suffix.lower() != ".xlsx":
             continue

@@ -15,8 +15,8 @@ from numpy.typing import NDArray
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.site_folders import as_name
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.parsing.split_names import split_within
+from fedward_imaging.datasets import Case
+from fedward_imaging.datasets.writing import split_within
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.letters import base_letters
 from fedward_protocol.splits import Split

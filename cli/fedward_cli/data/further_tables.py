@@ -6,10 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import count
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.refusals import at_site
-from fedward_imaging.datasets.tables.scan_rows import ScanRows
-from fedward_imaging.datasets.views.case_file import CASE_FILE
+from fedward_imaging.datasets import Case, at_site
+from fedward_imaging.datasets.writing import CASE_FILE, ScanRows
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.spreadsheets import copied_csv

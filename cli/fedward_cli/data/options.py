@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.parsing.patient_patterns import PatientPatternError, check_pattern
+from fedward_imaging.datasets import PatientPatternError, check_pattern
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.plan import Data
 

@@ -13,9 +13,9 @@ from fedward_cli.data.near_copy_pictures import shown_pairs
 from fedward_cli.data.text import remedy_sentence, survey_facts
 from fedward_cli.folders.synthetic import is_synthetic
 from fedward_cli.report.rendering import write_private_page
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets import Selection
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.outlines import Colour, clearest_view, colour, data_url, fullest_slice, views_of
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.measurements import mask_of

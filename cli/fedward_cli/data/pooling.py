@@ -17,11 +17,9 @@ from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
 from fedward_imaging.cpu import reading_threads
+from fedward_imaging.datasets import Selection, Snapshot, explain
 from fedward_imaging.datasets.job_cases import used_after
 from fedward_imaging.datasets.opening import Dataset, PooledDataset, case_reader, open_dataset
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.progress import phase
 from fedward_protocol.datasets.enrolment import EarlierCases
 from fedward_protocol.datasets.pools import POOL_FILE, Pool, case_key, is_pool, pooled_name

@@ -20,9 +20,7 @@ from fedward_cli.data.unlabelled_scans import deal_unlabelled_scans, find_unlabe
 from fedward_cli.errors import InputError
 from fedward_cli.folders.permissions import output_folder
 from fedward_cli.jobs.site_folders import OPTIONAL_TEST
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.names import normal_name
+from fedward_imaging.datasets import Case, CaseTable, Selection, at_site, explain, find_patient, normal_name
 from fedward_imaging.datasets.opening import (
     CheckedDataset,
     Dataset,
@@ -31,11 +29,8 @@ from fedward_imaging.datasets.opening import (
     open_dataset,
     recorded_reader,
 )
-from fedward_imaging.datasets.parsing.patient_patterns import find_patient
-from fedward_imaging.datasets.refusals import at_site, explain
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.tables.scan_rows import find_scan_rows
-from fedward_imaging.datasets.views.job_columns import read_column
+from fedward_imaging.datasets.views import read_column
+from fedward_imaging.datasets.writing import find_scan_rows
 from fedward_imaging.progress import phase
 from fedward_imaging.survey.site import problems_of
 from fedward_protocol.datasets.classes import class_name

@@ -14,20 +14,20 @@ from typing import Any
 
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import LISTED_FORMATS, Case
-from fedward_imaging.datasets.checking.colours import COLOURS
-from fedward_imaging.datasets.checking.incomplete import lacking_channels
-from fedward_imaging.datasets.checking.scans import read_case
-from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT
-from fedward_imaging.datasets.legend.resolve import declaration_of
-from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets import (
+    COLOURS,
+    DESCRIPTION,
+    LISTED_FORMATS,
+    NO_SPLIT,
+    Case,
+    CaseTable,
+    Selection,
+    explain,
+    stem_of,
+)
+from fedward_imaging.datasets.checking import lacking_channels, read_case
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.reading import automatic_labels
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.tables.label_table import TABLE
-from fedward_imaging.datasets.views.case_file import CASE_FILE, write_cases
+from fedward_imaging.datasets.writing import CASE_FILE, TABLE, automatic_labels, declaration_of, write_cases
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError

@@ -14,8 +14,7 @@ from itertools import groupby
 from fedward_cli.data.check import CheckReport
 from fedward_cli.data.split import ANY_TEST_FRACTION, SplitResult
 from fedward_cli.errors import visible
-from fedward_imaging.datasets.views.account import Account, Role
-from fedward_imaging.datasets.views.patient_classes import PATIENT_LEVEL_ADVICE
+from fedward_imaging.datasets.views import PATIENT_LEVEL_ADVICE, Account, Role
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.edges import AXES
 from fedward_protocol.datasets.statistics import Statistics

@@ -8,10 +8,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.data.distribution import Column
-from fedward_imaging.datasets.case_table import Unused
-from fedward_imaging.datasets.cases import Case, Exclusion
+from fedward_imaging.datasets import Case, Exclusion, Selection, Unused
 from fedward_imaging.datasets.opening import CheckedDataset, open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason
 from fedward_protocol.splits import Split

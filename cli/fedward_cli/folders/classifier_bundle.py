@@ -8,8 +8,7 @@ from collections.abc import Mapping
 from fedward_cli.folders.bundle_metadata import licence, lowest_version
 from fedward_cli.folders.bundle_readme import classifier_readme
 from fedward_cli.folders.bundle_sources import copied_sources, importable_from_outside
-from fedward_imaging.datasets.checking.colours import colour_index
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets import colour_index, wanted_channels
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.scaling import normalization_of, repaired_channels

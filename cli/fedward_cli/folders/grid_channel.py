@@ -45,8 +45,8 @@ def read_grid_channel(folder: Path) -> str:
 
 
 def _declared_channels(folder: Path, plan: Plan) -> list[str]:
+    from fedward_imaging.datasets import Selection
     from fedward_imaging.datasets.opening import open_dataset  # the tracker's image has no readers of scans
-    from fedward_imaging.datasets.selection import Selection
 
     cases = open_dataset(folder, Selection.for_job(plan)).table.cases
     return [case.grid_channel for case in cases if case.grid_channel]

@@ -17,8 +17,7 @@ from fedward_autoconfig.segmentation.sides import prediction_axes
 from fedward_cli.folders.bundle_metadata import licence, metadata, notice, saved_values
 from fedward_cli.folders.bundle_readme import segmentation_readme
 from fedward_cli.folders.bundle_sources import copied_sources
-from fedward_imaging.datasets.checking.colours import colour_index
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets import colour_index, wanted_channels
 from fedward_imaging.datasets.regions import region_names
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_imaging.segmentation.preprocessing import preprocessing

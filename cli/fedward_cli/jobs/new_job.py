@@ -142,7 +142,7 @@ def _data_of(folder: Path) -> dict[str, Any]:
 
     Without that file the result is empty, so the BraTS defaults apply.
     """
-    from fedward_imaging.datasets.description import DESCRIPTION, read_description
+    from fedward_imaging.datasets import DESCRIPTION, read_description
 
     if not is_present(folder / DESCRIPTION):
         return {}

@@ -28,12 +28,7 @@ def _mismatches(job: JobFile) -> Iterator[Finding]:
     folders = {site: job.data_folder(site) for site in plan.sites}
     if len(folders) < 2 or not reads_files_itself(plan):
         return
-    from fedward_imaging.datasets.views.stored_values import (
-        stored_cells,
-        stored_channels,
-        stored_folders,
-        stored_values,
-    )
+    from fedward_imaging.datasets.views import stored_cells, stored_channels, stored_folders, stored_values
 
     sites = {}
     for site, root in folders.items():

@@ -56,7 +56,7 @@ def sites_in(folder: Path) -> SiteFolders | None:
     """
     if not folder.is_dir():
         return None
-    from fedward_imaging.datasets.views.several import is_described, training_sets
+    from fedward_imaging.datasets.views import is_described, training_sets
 
     try:
         parts = [] if is_described(folder) else _sub_folders(folder)

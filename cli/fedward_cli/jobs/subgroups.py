@@ -19,7 +19,7 @@ def subgroup_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
     """
     if not plan.evaluation.subgroups:
         return
-    from fedward_imaging.datasets.views.job_columns import read_subgroups  # slow: imports the readers of images
+    from fedward_imaging.datasets.views import read_subgroups  # slow: imports the readers of images
 
     for site in filter(job.policies.__contains__, plan.test_sites):
         allowed = allowance_of(plan, site, job.policies[site].spec).subgroups

@@ -13,9 +13,9 @@ from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import initial_weights_of
 from fedward_cli.local.ancestry import earlier_cases
 from fedward_imaging.cpu import reading_threads
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.job_cases import used_after
 from fedward_imaging.datasets.opening import Dataset, case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.programs.declarations import open_if_known
 from fedward_protocol.datasets.cohort import Member, pseudonym
 from fedward_protocol.reasons import RefusedError

@@ -24,11 +24,9 @@ from fedward_cli.report.paired.cases import held_out_cases
 from fedward_cli.report.wording import plural
 from fedward_cli.runs import Run
 from fedward_imaging.cpu import reading_threads
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.description import DESCRIPTION
+from fedward_imaging.datasets import DESCRIPTION, Case, Selection
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.regions import used_labels
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.io.reading import companions
 from fedward_imaging.segmentation.given_masks import DECLARE_LABELS, LABEL_MAP, MaskFolder
 from fedward_imaging.survey.site import survey

@@ -54,7 +54,7 @@ def is_held_out_set(data: Path, training: Set[Path]) -> bool:
 
 
 def _is_held_out(data: Path, training: Set[Path]) -> bool:
-    from fedward_imaging.datasets.views.several import is_test_part
+    from fedward_imaging.datasets.views import is_test_part
 
     if not (is_test_part(data) or is_random_part(data)):
         return False

@@ -78,7 +78,7 @@ def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> I
 
 
 def _fold(root: Path) -> int | None:
-    from fedward_imaging.datasets.snapshot import Snapshot
+    from fedward_imaging.datasets import Snapshot
 
     try:
         return Snapshot.take(root).description.fold

@@ -222,7 +222,7 @@ def _near_duplicates(
     """Return the use that the `earlier` sites made of each scored case's near-duplicates, by its site and member."""
     try:
         from fedward_cli.local.cohort_scans import signatures_of
-        from fedward_imaging.datasets.checking.near_duplicates.search import find_near_copies, groups_of
+        from fedward_imaging.datasets.checking import find_near_copies, groups_of
     except ModuleNotFoundError:  # a program also runs without the libraries that read scans
         gaps.add(Gap.OWN_CASES)
         return {}

@@ -127,7 +127,7 @@ def record_near_copies(
 def _near_duplicate_warning(
     overlap: Overlap, job: JobFile, plan: Plan, groups: Sequence[set[tuple[str, str]]]
 ) -> Finding:
-    from fedward_imaging.datasets.checking.near_duplicates.cases import REMEDY
+    from fedward_imaging.datasets.checking import REMEDY
 
     if not overlap.seen:
         sites = tuple(sorted({site for group in groups for site, _ in group}))
@@ -149,7 +149,7 @@ def _near_duplicate_warning(
 
 def _may_count(seen: Sequence[SeenCase], plan: Plan, job: JobFile | None) -> bool:
     """Return whether the report, which is passed on, may have the numbers of these cases."""
-    from fedward_imaging.datasets.selection import may_be_private
+    from fedward_imaging.datasets import may_be_private
 
     if may_be_private(plan.training, plan.evaluation, plan.model.script):
         # An exact number would undermine the noisy ones.

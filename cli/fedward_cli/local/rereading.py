@@ -58,9 +58,9 @@ def other_reading(run: Folder, site: str, root: Path) -> str:
 
 
 def _count_differences(root: Path, plan: Plan, site: str, key: bytes, cohort: Cohort) -> int:
+    from fedward_imaging.datasets import Selection
     from fedward_imaging.datasets.job_cases import count_differences
     from fedward_imaging.datasets.opening import open_dataset, recorded_reader
-    from fedward_imaging.datasets.selection import Selection
 
     make_selection = Selection.for_job if plan.model.is_built_in else Selection.for_program
     # Near-duplicates only affect a split that is drawn anew.

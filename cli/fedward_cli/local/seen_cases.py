@@ -54,7 +54,7 @@ def leave_out_seen_cases(
         return
     try:
         from fedward_cli.local.cohort_scans import expected_cases
-        from fedward_imaging.datasets.selection import may_be_private
+        from fedward_imaging.datasets import may_be_private
     except ModuleNotFoundError:  # a program also runs without the libraries that read scans
         return
 

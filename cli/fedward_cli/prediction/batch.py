@@ -22,11 +22,9 @@ from fedward_cli.prediction.output import COLUMNS, SCRATCH_PREFIX, LabelMaps, vo
 from fedward_cli.prediction.page import OutlinesPage
 from fedward_cli.prediction.results import Prediction
 from fedward_cli.prediction.writer import Writer, settings_of
-from fedward_imaging.datasets.case_table import Unused
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case, Unused, wanted_channels
 from fedward_imaging.datasets.inputs import find_scans, with_distinct_names, with_incomplete_scans
-from fedward_imaging.datasets.names import wanted_channels
-from fedward_imaging.datasets.views.account import Account, Role, account_of_inputs
+from fedward_imaging.datasets.views import Account, Role, account_of_inputs
 from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.outlines import views_of
 from fedward_imaging.segmentation.probabilities import Probabilities

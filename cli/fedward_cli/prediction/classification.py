@@ -29,7 +29,7 @@ from fedward_cli.prediction.scan_patients import find_patients
 from fedward_cli.prediction.writer import Writer, settings_of
 from fedward_cli.records.result import ClassifiedTarget
 from fedward_cli.report.thresholds import RULE, tabulated, threshold_table
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case
 from fedward_imaging.datasets.inputs import with_distinct_names
 from fedward_protocol import classifier
 from fedward_protocol.files import write_file

@@ -16,7 +16,7 @@ from fedward_protocol.plan import Data
 
 if TYPE_CHECKING:
     from fedward_imaging.classification.predictor import Prediction, Predictor
-    from fedward_imaging.datasets.checking.scans import Images, Scan
+    from fedward_imaging.datasets.checking import Images, Scan
 
 PAGE = "heat-maps.html"
 _MAX_MAPS = 24

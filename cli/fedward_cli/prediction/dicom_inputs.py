@@ -12,9 +12,8 @@ from pathlib import Path
 
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets import Case, Volume, plain_channel, wanted_channels
 from fedward_imaging.datasets.inputs import find_scans
-from fedward_imaging.datasets.names import plain_channel, wanted_channels
 from fedward_imaging.datasets.opening import declared_grid_channel
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.output import SCRATCH_PREFIX
-from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets import Case, Volume
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.geometry import Layout
 from fedward_imaging.dicom.results import Algorithm

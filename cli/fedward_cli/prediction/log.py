@@ -14,7 +14,7 @@ from fedward_autoconfig.spec.draft import show_names
 from fedward_cli.errors import printable
 from fedward_cli.prediction.output import first_file
 from fedward_cli.prediction.results import PatientPrediction, Prediction
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case
 
 _MAX_ERRORS = 10
 _MAX_NAMES = 3

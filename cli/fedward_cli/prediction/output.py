@@ -13,7 +13,7 @@ import numpy as np
 from fedward_cli.errors import InputError
 from fedward_cli.prediction import results
 from fedward_cli.prediction.region_masks import RegionMasks
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case
 from fedward_imaging.io.overlays import COPY_ENDINGS, Overlay
 from fedward_protocol.scores.marked_sizes import is_positive
 

@@ -15,7 +15,7 @@ from fedward_protocol.scores.brats import spelt_out
 from fedward_protocol.scores.marked_sizes import is_positive
 
 if TYPE_CHECKING:
-    from fedward_imaging.datasets.checking.scans import Images
+    from fedward_imaging.datasets.checking import Images
     from fedward_imaging.segmentation.prediction.predictor import Prediction, RegionSize
 
 _THICK_SLICES = 2

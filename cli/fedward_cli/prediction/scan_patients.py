@@ -10,9 +10,8 @@ from fedward_cli.errors import InputError
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.output import first_file
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case, explain
 from fedward_imaging.datasets.opening import find_scan_patients
-from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.importing.people import People, patient_of
 from fedward_imaging.importing.report import Findings

@@ -13,7 +13,7 @@ from pathlib import Path
 from fedward_cli.cluster.kubectl import kubectl, listed, within
 from fedward_cli.data.copies import sources_of
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.checking.cache.location import delete_abandoned, record_folder
+from fedward_imaging.datasets import delete_abandoned, record_folder
 from fedward_operator import naming
 
 _OF_INSPECTIONS = f"{naming.LABEL_COMPONENT}=inspection"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import numpy as np
 import torch
@@ -16,20 +16,18 @@ from fedward_autoconfig.footprint import classification_footprint, halves_featur
 from fedward_imaging.classification.feature_store import FeatureStore, SharedFeatures
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Checked, T
-from fedward_imaging.datasets.checking.checks import check_each
-from fedward_imaging.datasets.checking.scans import Scan
+from fedward_imaging.datasets import CaseTable, Checked, Selection, may_be_private, wanted_channels
+from fedward_imaging.datasets.checking import Scan, check_each
 from fedward_imaging.datasets.job_cases import JobCases
-from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset
-from fedward_imaging.datasets.selection import Selection, may_be_private
-from fedward_imaging.datasets.views.classified_cases import Example, examples_of_job
+from fedward_imaging.datasets.views import Example, examples_of_job
 from fedward_imaging.training.case_files import Arrays
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases, preparing_bytes
 from fedward_imaging.training.threads import one_torch_thread, thread_with_all_cores
 from fedward_protocol.classifier import head_inputs
 from fedward_protocol.plan import Plan
+
+T = TypeVar("T")
 
 Features: TypeAlias = NDArray[np.float32]
 Pictures: TypeAlias = Callable[[], torch.Tensor]

@@ -16,11 +16,10 @@ from fedward_imaging.classification.heat_maps import class_direction, heat_map
 from fedward_imaging.classification.inference import load_classifier
 from fedward_imaging.classification.logistic import log_probabilities
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets import Case, Selection
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.classified_cases import examples_of_job
+from fedward_imaging.datasets.views import examples_of_job
 from fedward_imaging.samples import evenly, from_worst_to_best
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.classifier import (

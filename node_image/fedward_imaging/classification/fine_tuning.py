@@ -19,7 +19,7 @@ from fedward_imaging.classification.augmentation import augment
 from fedward_imaging.classification.cases import Pictures, classes_in
 from fedward_imaging.classification.logistic import UNKNOWN
 from fedward_imaging.classification.network import Network
-from fedward_imaging.datasets.views.classified_cases import Example
+from fedward_imaging.datasets.views import Example
 from fedward_imaging.training.idle_time import timed
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer

@@ -13,8 +13,8 @@ from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.lesion_crop import views_of_crop
 from fedward_imaging.classification.pictures import crop_of_lesion, normalizations, repaired
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
-from fedward_imaging.datasets.checking.scans import Images, Scan
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets import wanted_channels
+from fedward_imaging.datasets.checking import Images, Scan
 from fedward_imaging.outlines import EDGE, PLANES, views_of
 from fedward_protocol.classifier import architecture_of, has_volumes
 from fedward_protocol.plan import Plan

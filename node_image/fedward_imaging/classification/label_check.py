@@ -14,7 +14,7 @@ import numpy as np
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.logistic import log_probabilities
 from fedward_imaging.datasets.job_cases import Listed
-from fedward_imaging.datasets.views.classified_cases import Example
+from fedward_imaging.datasets.views import Example
 from fedward_imaging.label_check.ranking import Doubt, by_patient
 from fedward_protocol.classifier import logit_counts
 from fedward_protocol.datasets.small_groups import is_small_group

@@ -16,11 +16,8 @@ from numpy.typing import NDArray
 from fedward_imaging.classification.lesion_crop import window_around
 from fedward_imaging.classification.pictures import crop_of_lesion
 from fedward_imaging.damage.faults import has_blank_slices
-from fedward_imaging.datasets.cases import Case, LesionLabels, Volume
-from fedward_imaging.datasets.checking.lesion_box import Lesion, largest_among, planes_around
-from fedward_imaging.datasets.checking.scans import Scan
-from fedward_imaging.datasets.checking.shades import distinct_values, numbers_of
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets import Case, LesionLabels, Volume, wanted_channels
+from fedward_imaging.datasets.checking import Lesion, Scan, distinct_values, largest_among, numbers_of, planes_around
 from fedward_imaging.hounsfield import sampled_points
 from fedward_imaging.io.grids import coincide
 from fedward_imaging.io.streaming import Slice, StreamedVolume, stream_volume

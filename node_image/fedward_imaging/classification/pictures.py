@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedward_imaging.classification.lesion_crop import crop_around, pictures_of_crop
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.damage.extreme_values import repair_image
-from fedward_imaging.datasets.checking.scans import Images, Scan
+from fedward_imaging.datasets.checking import Images, Scan
 from fedward_imaging.training.dimensions import check_dimensions
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.findings import Code

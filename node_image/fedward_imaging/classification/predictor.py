@@ -18,9 +18,8 @@ from fedward_imaging.classification.inference import LinearClassifier, load_clas
 from fedward_imaging.classification.lesion_window import read_window
 from fedward_imaging.classification.logistic import log_probabilities, patient_logits
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.checking.scans import Images, Scan, read_images, read_lesion
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets import Case, wanted_channels
+from fedward_imaging.datasets.checking import Images, Scan, read_images, read_lesion
 from fedward_imaging.prediction_checks.scan_check import ScanCheck
 from fedward_imaging.prediction_checks.suitability import judge_scan, separate_assumptions
 from fedward_imaging.training.allocation import reuse_freed_memory

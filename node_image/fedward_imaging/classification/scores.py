@@ -15,7 +15,7 @@ from fedward.scores import CaseScores
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification.cases import classes_in
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, log_losses, log_probabilities, patient_logits
-from fedward_imaging.datasets.views.classified_cases import Example
+from fedward_imaging.datasets.views import Example
 from fedward_protocol.classifier import logit_counts, scored_classes, weights_by_target
 from fedward_protocol.decision import predicted_class
 from fedward_protocol.plan import Plan

@@ -22,11 +22,116 @@ How a scan gets its patient and its split:
    draws the undecided ones, and keeps suspected patients and near-duplicates together.
 6. `job_cases.cases_of_job` applies the job's cohort, which keeps the patients and splits of the job's first reading.
 
-The modules beside this file, `checking` and `views` are public. The other folders are internal, except that the
-commands which write datasets use `parsing`, `tables` and some more. pyproject.toml has the rules and the layers.
+Other code imports only these modules, and pyproject.toml enforces that:
+
+- this package itself, for the table's types, names and errors. It loads no library for images;
+- `opening`, to open a dataset, `job_cases` for a job's part of it, and `inputs` for the scans of a prediction;
+- `checking`, to read a case's voxels, and `regions`, for what the values of its masks mean;
+- `views`, for what commands derive from a table;
+- `writing`, which is only for the commands that write datasets.
 
 A new rule about data belongs in `Dataset`, where it holds for checks, built-in tasks and programs alike. A new reason
 to leave a case out is a member of `Exclusion`, and a new field of dataset.json an attribute of `Description`. A new
 form in the manual gets a row in `documented_forms.py`, a new way into a dataset one in `test_every_path.py`, and a new
 kind of declaration one in `test_damaged_declarations.py`.
 """
+
+from fedward_imaging.datasets.annotation_files import (
+    IMPORT_REMEDY,
+    Tool,
+    describe_annotations,
+    refusal_of_format,
+    tool_of,
+    unread_format,
+)
+from fedward_imaging.datasets.case_table import CaseTable, Unused
+from fedward_imaging.datasets.cases import (
+    IGNORE,
+    LISTED_FORMATS,
+    MOST_LABELS,
+    Case,
+    Checked,
+    Exclusion,
+    Labels,
+    Legend,
+    LesionLabels,
+    Volume,
+)
+from fedward_imaging.datasets.description import (
+    DESCRIPTION,
+    NO_SPLIT,
+    SPLIT,
+    Description,
+    misnamed_files,
+    parse_description,
+    read_description,
+)
+from fedward_imaging.datasets.json_files import read_json, read_text
+from fedward_imaging.datasets.names import (
+    COLOURS,
+    UNNAMED_CHANNEL,
+    colour_index,
+    ct_channels,
+    normal_name,
+    plain_channel,
+    stem_of,
+    wanted_channels,
+)
+from fedward_imaging.datasets.parsing.patient_patterns import PatientPatternError, check_pattern, find_patient
+from fedward_imaging.datasets.record_location import delete_abandoned, file_of_digests, record_folder
+from fedward_imaging.datasets.refusals import UndescribedError, at_site, descriptions_for, explain, setting
+from fedward_imaging.datasets.selection import Selection, check_patient_pattern, may_be_private
+from fedward_imaging.datasets.snapshot import Snapshot
+
+__all__ = [
+    "COLOURS",
+    "DESCRIPTION",
+    "IGNORE",
+    "IMPORT_REMEDY",
+    "LISTED_FORMATS",
+    "MOST_LABELS",
+    "NO_SPLIT",
+    "SPLIT",
+    "UNNAMED_CHANNEL",
+    "Case",
+    "CaseTable",
+    "Checked",
+    "Description",
+    "Exclusion",
+    "Labels",
+    "Legend",
+    "LesionLabels",
+    "PatientPatternError",
+    "Selection",
+    "Snapshot",
+    "Tool",
+    "UndescribedError",
+    "Unused",
+    "Volume",
+    "at_site",
+    "check_patient_pattern",
+    "check_pattern",
+    "colour_index",
+    "ct_channels",
+    "delete_abandoned",
+    "describe_annotations",
+    "descriptions_for",
+    "explain",
+    "file_of_digests",
+    "find_patient",
+    "may_be_private",
+    "misnamed_files",
+    "normal_name",
+    "parse_description",
+    "plain_channel",
+    "read_description",
+    "read_json",
+    "read_text",
+    "record_folder",
+    "refusal_of_format",
+    "setting",
+    "stem_of",
+    "tool_of",
+    "unread_format",
+    "wanted_channels",
+]

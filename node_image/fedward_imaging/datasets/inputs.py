@@ -9,7 +9,6 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Labels, Volume
-from fedward_imaging.datasets.checking.colours import colour_index
 from fedward_imaging.datasets.checking.incomplete import allow_missing, images_among
 from fedward_imaging.datasets.declarations.damage import read_own_description
 from fedward_imaging.datasets.declarations.scan_descriptions import ScanDescriptions, descriptions_in
@@ -27,7 +26,7 @@ from fedward_imaging.datasets.guessing.scan_groups import (
     with_distinct_names,
 )
 from fedward_imaging.datasets.legend.resolve import read_legends
-from fedward_imaging.datasets.names import plain_channel, stem_of
+from fedward_imaging.datasets.names import colour_index, plain_channel, stem_of
 from fedward_imaging.datasets.parsing.files import count_kinds, distinct_images, without_unpacked
 from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.reading.common_grid import scans_with_common_grid

@@ -14,6 +14,7 @@ from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 UNNAMED_CHANNEL = "image"
+COLOURS = ("red", "green", "blue")
 
 
 def plain_channel(name: str) -> str:
@@ -22,6 +23,11 @@ def plain_channel(name: str) -> str:
     Synonyms such as T1ce and t1gd get one name. Letter case, Unicode variants and a final full stop are ignored.
     """
     return channel_name(unicodedata.normalize("NFKC", name).strip().rstrip(".") or name)
+
+
+def colour_index(channel: str) -> int | None:
+    """Return the position in an image of a channel that is named after a colour, such as "green" or "g"."""
+    return next((index for index, name in enumerate(COLOURS) if channel in (name, name[0])), None)
 
 
 def distinct_channels(names: Iterable[str]) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from fedward_imaging.datasets.names import plain_channel
+from fedward_imaging.datasets import plain_channel
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.references import REFERENCED, Images
 from fedward_imaging.dicom.series import Series

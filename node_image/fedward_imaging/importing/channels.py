@@ -6,8 +6,7 @@ import re
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from fedward_imaging.datasets.checking.colours import colour_index
-from fedward_imaging.datasets.names import plain_channel
+from fedward_imaging.datasets import colour_index, plain_channel
 from fedward_imaging.datasets.regions import BRATS_CHANNELS
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.photographs import PHOTOGRAPHS, UNSPECIFIC_MODALITIES

@@ -9,21 +9,33 @@ from itertools import takewhile
 from operator import attrgetter
 from pathlib import Path
 
-from fedward_imaging.datasets.description import Description
-from fedward_imaging.datasets.parsing.table import Row, Table, TableFile
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS, class_columns, with_class_columns
-from fedward_imaging.datasets.tables.column_matching import Aspect
-from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, split_in
-from fedward_imaging.datasets.tables.row_selection import select_scans
-from fedward_imaging.datasets.tables.scan_facts import ScanFacts
-from fedward_imaging.datasets.tables.selected_scans import (
+from fedward_imaging.datasets import Description, explain
+from fedward_imaging.datasets.writing import (
+    ACCESSION,
+    OTHER_CLASS,
+    SPLIT,
+    TABLE,
+    Aspect,
     NamedRow,
+    Row,
     RowSelection,
+    ScanFacts,
+    Table,
+    TableFile,
     UnclearSelectionError,
+    class_columns,
+    class_in,
+    columns_with,
     differing_columns,
+    identifier_in,
+    only_column,
     quoted,
+    read_label_table,
+    select_scans,
+    split_in,
+    target_column,
+    why_no_classes,
+    with_class_columns,
 )
 from fedward_imaging.dicom.series import Series
 from fedward_imaging.importing.report import CannotImportError, ImportReport
@@ -166,7 +178,7 @@ class HospitalTable:
 
     @property
     def _target_columns(self) -> dict[str, int]:
-        return {target: columns.target_column(self._whole, target) for target in self.targets}
+        return {target: target_column(self._whole, target) for target in self.targets}
 
     def _find_cases(self, subjects: Sequence[Subject], report: ImportReport) -> list[NamedRow]:
         """Return the rows that name one imported patient, each with the positions of their or their study's cases."""
@@ -313,8 +325,8 @@ def read_hospital_table(path: Path, targets: Sequence[str], classes: Wanted | No
     """
     try:
         table = read_label_table(TableFile(path), targets)
-        patient = columns.only_column(table, columns.columns_with(table, PATIENT), "the patient")
-        accession = columns.only_column(table, columns.columns_with(table, columns.ACCESSION), "the accession number")
+        patient = only_column(table, columns_with(table, PATIENT), "the patient")
+        accession = only_column(table, columns_with(table, ACCESSION), "the accession number")
         if patient is None and accession is None:
             detail = f'has no column "patient_id" or "accession_number" in line {table.header.line}'
             raise table.invalid(f"{detail}; give the column with that DICOM attribute one of these names")
@@ -326,7 +338,7 @@ def read_hospital_table(path: Path, targets: Sequence[str], classes: Wanted | No
             )
         table = with_class_columns(table, marked, Description(Path()))
         chosen = {target: _column_of_classes(table, target) for target in targets}
-        split = columns.only_column(table, columns.columns_with(table, columns.SPLIT), "the split")
+        split = only_column(table, columns_with(table, SPLIT), "the split")
         entries = [_entry(table, row, (patient, accession), chosen, split) for row in table.rows]
     except RefusedError as refused:
         raise CannotImportError(explain(refused)) from None
@@ -340,9 +352,9 @@ def _column_of_classes(table: Table, target: str) -> int:
 
     Raise an error if the column seems to hold identifiers or free text, which must not be copied into the dataset.
     """
-    column = columns.target_column(table, target)
-    counts = Counter(class_name(cell) for cell in table.values(column) if columns.class_in(cell))
-    cause = columns.why_no_classes(table, column)
+    column = target_column(table, target)
+    counts = Counter(class_name(cell) for cell in table.values(column) if class_in(cell))
+    cause = why_no_classes(table, column)
     if counts.total() >= _MIN_TO_JUDGE and 2 * list(counts.values()).count(1) > counts.total():
         cause = "has mostly values that occur once, as identifiers and free text do"
     if cause:
@@ -353,8 +365,8 @@ def _column_of_classes(table: Table, target: str) -> int:
 def _entry(
     table: Table, row: Row, keys: tuple[int | None, int | None], targets: Mapping[str, int], split: int | None
 ) -> _Entry | None:
-    patient_id, accession = ("" if key is None else columns.identifier_in(table, row, key) for key in keys)
-    cells = {target: columns.class_in(row.cells[column]) or "" for target, column in targets.items()}
+    patient_id, accession = ("" if key is None else identifier_in(table, row, key) for key in keys)
+    cells = {target: class_in(row.cells[column]) or "" for target, column in targets.items()}
     cells = {target: "" if cell == OTHER_CLASS else cell for target, cell in cells.items()}
     if not patient_id and not accession:
         if any(cells.values()):

@@ -9,8 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.description import DESCRIPTION, Description, parse_description, read_description
-from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets import DESCRIPTION, Description, parse_description, read_description, setting
 from fedward_imaging.importing.report import CannotImportError
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import State

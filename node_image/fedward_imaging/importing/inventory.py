@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from fedward_imaging.datasets.checking.colours import COLOURS
+from fedward_imaging.datasets import COLOURS
 from fedward_imaging.dicom.photographs import PHOTOGRAPHS
 from fedward_imaging.dicom.stacks import choices
 from fedward_imaging.importing.cases import drawn_series, plan_study

@@ -12,9 +12,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_imaging.datasets.description import DESCRIPTION
-from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.reading import automatic_labels
+from fedward_imaging.datasets import DESCRIPTION, stem_of
+from fedward_imaging.datasets.writing import automatic_labels
 from fedward_imaging.importing.cases import Case, Parts, has_automatic_labels
 from fedward_imaging.importing.classes import Subject, header_values
 from fedward_imaging.importing.conversion import ENDING

@@ -11,8 +11,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator, model_validator
 from pydantic.alias_generators import to_camel
 
-from fedward_imaging.datasets.cases import IGNORE
-from fedward_imaging.datasets.names import plain_channel
+from fedward_imaging.datasets import IGNORE, plain_channel
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.headers import Content, SeriesInfo
 from fedward_imaging.dicom.stacks import SELECTORS

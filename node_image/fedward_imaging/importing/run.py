@@ -10,7 +10,7 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
-from fedward_imaging.datasets.tables.label_table import TABLE
+from fedward_imaging.datasets.writing import TABLE
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.cases import Case, Parts, has_automatic_labels, report_failure, series_place
 from fedward_imaging.importing.catalogue import Catalogue

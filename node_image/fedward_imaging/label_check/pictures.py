@@ -10,10 +10,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.checking.incomplete import lacking_channels
-from fedward_imaging.datasets.checking.scans import Scan, read_case
+from fedward_imaging.datasets import wanted_channels
+from fedward_imaging.datasets.checking import Scan, lacking_channels, read_case
 from fedward_imaging.datasets.job_cases import Listed
-from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.outlines import (
     PLANES,
     Outline,

@@ -12,13 +12,12 @@ from numpy.typing import NDArray
 
 from fedward.cases import UNKNOWN, Case, Scan
 from fedward.job_file import Job
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets import Selection, check_patient_pattern
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.job_cases import JobCases, Listed, cases_of_job, reported_counts
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
 from fedward_imaging.datasets.regions import check_labels, region_codes, undrawn_regions
-from fedward_imaging.datasets.selection import Selection, check_patient_pattern
-from fedward_imaging.datasets.views.job_columns import column_of_cases
-from fedward_imaging.datasets.views.traits import traits_of
+from fedward_imaging.datasets.views import column_of_cases, traits_of
 from fedward_imaging.programs.findings import have_no_findings
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.healthy_sites import weighs_by_findings

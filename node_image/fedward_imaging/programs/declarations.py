@@ -16,9 +16,17 @@ from pathlib import Path
 
 from fedward.declarations import Declarations, Declared
 from fedward_imaging.cpu import reading_threads
-from fedward_imaging.datasets.cases import Case, Exclusion
-from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, misnamed_files
-from fedward_imaging.datasets.json_files import read_text
+from fedward_imaging.datasets import (
+    DESCRIPTION,
+    SPLIT,
+    Case,
+    Exclusion,
+    Selection,
+    Snapshot,
+    may_be_private,
+    misnamed_files,
+    read_text,
+)
 from fedward_imaging.datasets.opening import (
     CheckedDataset,
     Dataset,
@@ -28,8 +36,6 @@ from fedward_imaging.datasets.opening import (
     open_without_labels,
     recorded_reader,
 )
-from fedward_imaging.datasets.selection import Selection, may_be_private
-from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError

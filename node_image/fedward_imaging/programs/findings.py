@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import IGNORE, Case
-from fedward_imaging.datasets.checking.label_maps import read_label_map
+from fedward_imaging.datasets import IGNORE, Case, CaseTable, Selection
+from fedward_imaging.datasets.checking import read_label_map
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.regions import used_labels
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError

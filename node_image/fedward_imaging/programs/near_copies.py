@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from fedward_imaging.datasets.checking.near_duplicates.cases import NearCopies, search_once
+from fedward_imaging.datasets.checking import NearCopies, search_once
 from fedward_imaging.datasets.opening import case_reader
 from fedward_imaging.programs.declarations import open_if_known
 from fedward_protocol.plan import Data

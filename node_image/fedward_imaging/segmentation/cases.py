@@ -18,13 +18,11 @@ from numpy.typing import NDArray
 
 from fedward_autoconfig.footprint import is_tiled, segmentation_footprint, target_spacing
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.checking.contacts import without_contacts
-from fedward_imaging.datasets.checking.scans import Scan
+from fedward_imaging.datasets import CaseTable, Selection
+from fedward_imaging.datasets.checking import Scan, without_contacts
 from fedward_imaging.datasets.job_cases import JobCases, Listed, cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.regions import check_labels, region_codes, region_names, undrawn_regions, used_labels
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.scores import is_in_pixels
 from fedward_imaging.segmentation.specification import is_softmax, volume_patch

@@ -12,14 +12,11 @@ import torch
 from numpy.typing import NDArray
 
 from fedward.scores import CaseScores
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets import Case, CaseTable, Selection, wanted_channels
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.job_cases import cases_of_job
-from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.regions import region_names
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.outlines import as_pixels, clearest_view, views_of
 from fedward_imaging.samples import evenly, from_worst_to_best
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts

@@ -7,13 +7,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Labels, Volume
-from fedward_imaging.datasets.checking.label_maps import read_label_map
-from fedward_imaging.datasets.checking.scans import Scan, with_images
-from fedward_imaging.datasets.description import DESCRIPTION
+from fedward_imaging.datasets import DESCRIPTION, Case, Labels, Snapshot, Volume, stem_of
+from fedward_imaging.datasets.checking import Scan, read_label_map, with_images
 from fedward_imaging.datasets.inputs import distinct_images
-from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.findings import Code
 from fedward_protocol.reasons import Reason, RefusedError
 

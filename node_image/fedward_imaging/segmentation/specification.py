@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets import wanted_channels
 from fedward_imaging.datasets.regions import region_names
 from fedward_protocol import probe
 from fedward_protocol.networks.table import network_names

@@ -7,8 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case, CaseTable
 from fedward_imaging.datasets.opening import with_common_patients
 from fedward_protocol.datasets.classes import PRESENT, class_name
 from fedward_protocol.datasets.small_groups import is_small_group

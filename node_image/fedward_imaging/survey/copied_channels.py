@@ -8,7 +8,7 @@ from itertools import combinations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.checking.colours import colour_index
+from fedward_imaging.datasets import colour_index
 
 
 def equal_channels(image: NDArray[np.float32]) -> tuple[tuple[int, int], ...]:

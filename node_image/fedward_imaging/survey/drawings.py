@@ -14,8 +14,8 @@ from scipy import ndimage
 
 from fedward_imaging.boxes import Box
 from fedward_imaging.components import components
-from fedward_imaging.datasets.cases import IGNORE
-from fedward_imaging.datasets.checking.scans import Scan
+from fedward_imaging.datasets import IGNORE
+from fedward_imaging.datasets.checking import Scan
 from fedward_imaging.slice_gaps import has_skipped_slices
 
 _RIM = 3

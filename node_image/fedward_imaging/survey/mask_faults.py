@@ -9,7 +9,7 @@ from statistics import mode
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets import CaseTable
 from fedward_imaging.survey.drawings import Drawing
 from fedward_imaging.survey.edges import better_fit
 from fedward_imaging.survey.statistics import MeasuredCase

@@ -9,7 +9,7 @@ from itertools import compress
 import numpy as np
 
 from fedward_imaging.damage.faults import Fault
-from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets import CaseTable
 from fedward_imaging.hounsfield import Scale
 from fedward_imaging.survey.copied_channels import describe_copies
 from fedward_imaging.survey.mask_faults import mask_faults

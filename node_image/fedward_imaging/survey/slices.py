@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import numpy as np
 from PIL import Image
 
-from fedward_imaging.datasets.checking.scans import Scan
+from fedward_imaging.datasets.checking import Scan
 from fedward_imaging.outlines import PLANES, Colour, Outline, as_pixels, draw, fullest_slice
 from fedward_imaging.survey.measurements import mask_of
 

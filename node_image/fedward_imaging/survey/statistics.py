@@ -10,8 +10,7 @@ from itertools import compress
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.names import UNNAMED_CHANNEL
+from fedward_imaging.datasets import UNNAMED_CHANNEL, CaseTable
 from fedward_imaging.datasets.regions import share_values
 from fedward_imaging.hounsfield import Scale
 from fedward_imaging.survey.measurements import Measurement

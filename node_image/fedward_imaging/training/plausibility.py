@@ -11,8 +11,7 @@ from numpy.typing import NDArray
 from fedward_autoconfig.spec.draft import show_size
 from fedward_imaging.boxes import bounding_box
 from fedward_imaging.damage.faults import Fault, faults_of, faults_of_crop
-from fedward_imaging.datasets.checking.colours import colour_index
-from fedward_imaging.datasets.names import UNNAMED_CHANNEL, ct_channels, wanted_channels
+from fedward_imaging.datasets import UNNAMED_CHANNEL, colour_index, ct_channels, wanted_channels
 from fedward_imaging.hounsfield import Scale, scale_of
 from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
 from fedward_imaging.training.grey_range import lacks_eight_bits

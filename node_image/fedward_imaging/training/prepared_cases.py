@@ -11,18 +11,24 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, cast
+from typing import Any, Generic, TypeVar, cast
 
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case, Checked, T
-from fedward_imaging.datasets.checking.cache.encoding import decode, encode
-from fedward_imaging.datasets.checking.cache.versions import digest_of
-from fedward_imaging.datasets.checking.checks import check_case, check_each, has_same_voxels
-from fedward_imaging.datasets.checking.recorded_checks import Facts, key_of_case
-from fedward_imaging.datasets.checking.scans import Scan, read_case, size_of
+from fedward_imaging.datasets import Case, CaseTable, Checked, wanted_channels
+from fedward_imaging.datasets.checking import (
+    Facts,
+    Scan,
+    check_case,
+    check_each,
+    decode,
+    digest_of,
+    encode,
+    has_same_voxels,
+    key_of_case,
+    read_case,
+    size_of,
+)
 from fedward_imaging.datasets.job_cases import preview_splits
-from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset
 from fedward_imaging.memory import memory_limit, memory_within_limit
 from fedward_imaging.training.cache import Cache
@@ -31,6 +37,8 @@ from fedward_imaging.training.threads import one_torch_thread
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import USED_SPLITS, Split
+
+T = TypeVar("T")
 
 _MOVING_SHARE = 0.1
 """The share of the held-out cases for which room is spared, because reading the scans may move them to training."""

@@ -94,7 +94,7 @@ class Handover:
 
 
 def _grid_channel(data: Path) -> str:
-    from fedward_imaging.datasets.snapshot import Snapshot
+    from fedward_imaging.datasets import Snapshot
 
     try:
         return Snapshot.take(data).description.grid_channel

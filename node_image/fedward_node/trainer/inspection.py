@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.cpu import reading_threads
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
 from fedward_imaging.progress import Position, ProgressLines
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import (

@@ -9,17 +9,13 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Volume
+from fedward_imaging.datasets.checking.cache.entries import current_record
+from fedward_imaging.datasets.names import COLOURS
 from fedward_imaging.io.formats import PICTURES, ending_of
+from fedward_imaging.io.reading import read_file
 from fedward_protocol.reasons import RefusedError
 
-COLOURS = ("red", "green", "blue")
-
 _SAMPLE = 9
-
-
-def colour_index(channel: str) -> int | None:
-    """Return the position in an image of a channel that is named after a colour, such as "green" or "g"."""
-    return next((index for index, name in enumerate(COLOURS) if channel in (name, name[0])), None)
 
 
 def with_colours(table: CaseTable) -> CaseTable:
@@ -41,10 +37,6 @@ def with_colours(table: CaseTable) -> CaseTable:
 
 
 def _are_mostly_in_colour(paths: list[Path]) -> bool:
-    from fedward_imaging.datasets.checking.cache.entries import (
-        current_record,  # reports are written without image libraries
-    )
-
     votes = []
     for path in paths[:: math.ceil(len(paths) / _SAMPLE)]:
         with suppress(RefusedError):  # reported when the case is checked
@@ -53,7 +45,5 @@ def _are_mostly_in_colour(paths: list[Path]) -> bool:
 
 
 def _is_in_colour(path: Path) -> bool:
-    from fedward_imaging.io.reading import read_file
-
     file = read_file(path)
     return file.is_colour and bool((file.values != file.values[..., :1]).any())

@@ -14,12 +14,12 @@ from typing import Any, Generic
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, Signs, Strays, T, Volume
 from fedward_imaging.datasets.checking.cache.entries import Record, key_of_files, open_record
-from fedward_imaging.datasets.checking.cache.location import delete_abandoned
 from fedward_imaging.datasets.checking.cache.store import Key
 from fedward_imaging.datasets.checking.cache.versions import digest_of
 from fedward_imaging.datasets.checking.checks import bytes_to_check, check_case, check_each, digest_of_classes
 from fedward_imaging.datasets.checking.incomplete import lacking_channels
 from fedward_imaging.datasets.checking.scans import Scan
+from fedward_imaging.datasets.record_location import delete_abandoned
 from fedward_imaging.progress import phase
 from fedward_protocol.findings import Code
 from fedward_protocol.splits import Split

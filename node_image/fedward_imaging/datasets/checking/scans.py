@@ -12,7 +12,6 @@ from numpy.typing import NDArray
 from fedward_autoconfig.footprint import ScanSize
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Labels, Volume
-from fedward_imaging.datasets.checking.colours import colour_index
 from fedward_imaging.datasets.checking.drawn_slices import DrawnSlices, find_drawn_slices
 from fedward_imaging.datasets.checking.incomplete import lacking_channels
 from fedward_imaging.datasets.checking.label_maps import LabelMap, read_label_map
@@ -24,7 +23,7 @@ from fedward_imaging.datasets.checking.resampling import (
     resample_channel,
     resample_labels,
 )
-from fedward_imaging.datasets.names import plain_channel
+from fedward_imaging.datasets.names import colour_index, plain_channel
 from fedward_imaging.datasets.refusals import UnnamedLabelError
 from fedward_imaging.io.alignment import align, restore_cropped
 from fedward_imaging.io.grids import Affine, Grid

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.checking.cache.entries import open_record
-from fedward_imaging.datasets.checking.cache.location import prepare_record
 from fedward_imaging.datasets.declarations.damage import read_declared_files
 from fedward_imaging.datasets.declarations.unread import misnamed_description
 from fedward_imaging.datasets.description import check_file_names
@@ -15,6 +14,7 @@ from fedward_imaging.datasets.finding.any_task import find_any, find_segmented
 from fedward_imaging.datasets.finding.classified import find_classified
 from fedward_imaging.datasets.finding.lesions import with_lesions
 from fedward_imaging.datasets.finding.unlabelled import find_unlabelled
+from fedward_imaging.datasets.record_location import prepare_record
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.progress import phase

@@ -10,11 +10,10 @@ from functools import cache, partial
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.checking.colours import colour_index
 from fedward_imaging.datasets.declarations.damage import read_own_description
 from fedward_imaging.datasets.declarations.scan_descriptions import CHANNEL_KEYS, ScanDescriptions
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
-from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
+from fedward_imaging.datasets.names import colour_index, distinct_channels, plain_channel, stem_of
 from fedward_imaging.datasets.parsing.files import names_by_path, without_unpacked
 from fedward_imaging.datasets.parsing.words import folders_of, mentions
 from fedward_imaging.datasets.reading.case_list import surplus_fault

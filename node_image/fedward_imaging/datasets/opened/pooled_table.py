@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable, Origin, TableUse
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.checking.colours import COLOURS
+from fedward_imaging.datasets.names import COLOURS
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.datasets.channels import may_be_missing
 from fedward_protocol.datasets.classes import class_name

@@ -11,9 +11,8 @@ from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import T
-from fedward_imaging.datasets.checking.colours import COLOURS
 from fedward_imaging.datasets.legend.inference import FOREGROUND
-from fedward_imaging.datasets.names import UNNAMED_CHANNEL
+from fedward_imaging.datasets.names import COLOURS, UNNAMED_CHANNEL
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
 

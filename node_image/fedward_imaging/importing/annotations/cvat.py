@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BeforeValidator, NonNegativeInt, PositiveInt
 
-from fedward_imaging.datasets.json_files import read_text
+from fedward_imaging.datasets import read_text
 from fedward_imaging.importing.annotations.coco import expand_runs, fill_polygons
 from fedward_imaging.importing.annotations.shapes import (
     BOXES_FILLED,

@@ -11,21 +11,24 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PureWindowsPath
 
-from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.description import parse_description
-from fedward_imaging.datasets.guessing.pairs import guess_pairs
-from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
-from fedward_imaging.datasets.parsing.files import names_by_path
-from fedward_imaging.datasets.parsing.table import TableFile
-from fedward_imaging.datasets.parsing.words import folders_of, relative_path
-from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
-from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
-from fedward_imaging.datasets.splits.patients import group_cases, with_common_patients
-from fedward_imaging.datasets.tables.columns import PERHAPS_PATIENT, columns_with
-from fedward_imaging.datasets.tables.label_table import read_label_table
-from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_imaging.datasets.tables.table_reading import read_rows
+from fedward_imaging.datasets import UNNAMED_CHANNEL, Case, Snapshot, Volume, parse_description, stem_of
+from fedward_imaging.datasets.opening import with_common_patients
+from fedward_imaging.datasets.writing import (
+    PERHAPS_PATIENT,
+    RowIndex,
+    TableFile,
+    are_collections,
+    columns_with,
+    folders_of,
+    group_cases,
+    grouping_folders,
+    guess_pairs,
+    names_by_path,
+    read_label_table,
+    read_rows,
+    relative_path,
+    splits_of_folders,
+)
 from fedward_imaging.importing.report import CannotImportError
 from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_matching import match_lines

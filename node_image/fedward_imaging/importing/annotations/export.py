@@ -16,8 +16,7 @@ from pathlib import Path, PureWindowsPath
 from statistics import median_high, median_low
 from typing import NamedTuple
 
-from fedward_imaging.datasets.annotation_files import Tool, refusal_of_format, tool_of, unread_format
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets import Snapshot, Tool, refusal_of_format, tool_of, unread_format
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source, is_dicom, open_source
 from fedward_imaging.importing.annotations.shapes import AnnotationError

@@ -7,8 +7,7 @@ from collections.abc import Set
 from functools import partial
 from pathlib import Path
 
-from fedward_imaging.datasets.guessing.pairing import without_masks
-from fedward_imaging.datasets.reading.conventions import is_named_mask
+from fedward_imaging.datasets.writing import is_named_mask, without_masks
 from fedward_imaging.importing.annotations.export import Export
 from fedward_imaging.io.formats import PICTURES, ending_of
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from pydantic import AliasChoices, Field
 
-from fedward_imaging.datasets.cases import IGNORE
+from fedward_imaging.datasets import IGNORE
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.outlines import fill
 from fedward_imaging.importing.annotations.shapes import (

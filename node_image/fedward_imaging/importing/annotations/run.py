@@ -15,12 +15,16 @@ from pathlib import Path
 
 from PIL import Image
 
-from fedward_imaging.datasets.annotation_files import Tool
-from fedward_imaging.datasets.description import DESCRIPTION
-from fedward_imaging.datasets.legend.inference import FOREGROUND
-from fedward_imaging.datasets.parsing.labels import BACKGROUND, numbered
-from fedward_imaging.datasets.parsing.split_names import OF_IMAGES, folder_split, split_within
-from fedward_imaging.datasets.parsing.table import is_table
+from fedward_imaging.datasets import DESCRIPTION, Tool
+from fedward_imaging.datasets.writing import (
+    BACKGROUND,
+    FOREGROUND,
+    OF_IMAGES,
+    folder_split,
+    is_table,
+    numbered,
+    split_within,
+)
 from fedward_imaging.importing.annotations.coco import read_coco
 from fedward_imaging.importing.annotations.cvat import read_cvat
 from fedward_imaging.importing.annotations.dataset import declare_pairs, list_pairs, remove_withdrawn

@@ -13,7 +13,7 @@ from numpy.typing import ArrayLike, NDArray
 from PIL import Image, ImageDraw
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from fedward_imaging.datasets.json_files import read_json
+from fedward_imaging.datasets import read_json
 from fedward_protocol.reasons import Reason
 
 MOST_BYTES = 512 << 20

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from fedward_imaging.datasets.parsing.words import differ_only_in_numbers
+from fedward_imaging.datasets.writing import differ_only_in_numbers
 from fedward_imaging.importing.annotations.shapes import UNCLASSIFIED, Picture
 from fedward_protocol.datasets.labels import label_name
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedward_imaging.datasets.case_table import CaseTable
+from fedward_imaging.datasets import CaseTable
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_protocol.datasets.label_values import paint_regions
 from fedward_protocol.datasets.labels import label_name

@@ -9,13 +9,12 @@ import numpy as np
 
 import fedward
 from fedward.forkserver import exit_if_forked
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.checking.scans import Scan, read_case, size_of
+from fedward_imaging.datasets import Case, Selection
+from fedward_imaging.datasets.checking import Scan, read_case, size_of
 from fedward_imaging.datasets.job_cases import Listed, cases_of_job, reported_counts
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.regions import region_codes, used_labels
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.traits import traits_of
+from fedward_imaging.datasets.views import traits_of
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_node.trainer.programs.patient_counts import CountedCase

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Iterable, Mapping
 
 import fedward
-from fedward_imaging.datasets.views.job_columns import read_subgroups
+from fedward_imaging.datasets.views import read_subgroups
 from fedward_node.trainer.programs.patient_counts import CountedCase, count_patients
 from fedward_protocol.plan import Plan
 

@@ -217,9 +217,9 @@ def test_ct_is_recognised_by_its_names():
     assert not any(map(is_ct, ["OCT", "SPECT", "CBCT", "PET-CT", "duct", "T1c", "cT1", "CTV", ""]))
 
 
-@pytest.mark.parametrize(("module", "library"), [("snapshot", "nibabel"), ("opening", "SimpleITK")])
+@pytest.mark.parametrize(("module", "library"), [("datasets", "numpy"), ("datasets.opening", "SimpleITK")])
 def test_libraries_are_imported_only_where_needed(module, library):
-    code = f"import sys, fedward_imaging.datasets.{module}; sys.exit({library!r} in sys.modules)"
+    code = f"import sys, fedward_imaging.{module}; sys.exit({library!r} in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

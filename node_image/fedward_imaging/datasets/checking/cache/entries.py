@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from fedward_imaging.datasets.checking.cache.encoding import decode, encode
-from fedward_imaging.datasets.checking.cache.location import database_of
 from fedward_imaging.datasets.checking.cache.store import Key, Store
 from fedward_imaging.datasets.checking.cache.versions import digest_of, file_version, reader_version
+from fedward_imaging.datasets.record_location import database_of
 
 _Value = TypeVar("_Value")
 

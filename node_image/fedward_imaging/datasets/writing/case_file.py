@@ -10,9 +10,8 @@ from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, Exclusion
-from fedward_imaging.datasets.checking.colours import COLOURS
 from fedward_imaging.datasets.legend.resolve import declaration_of
-from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
+from fedward_imaging.datasets.names import COLOURS, UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.opened.dataset import CheckedDataset
 from fedward_imaging.datasets.parsing.table import Row, Table
 from fedward_imaging.datasets.parsing.words import relative_path
