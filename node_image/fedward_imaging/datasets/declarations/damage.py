@@ -92,7 +92,7 @@ class DeclaredFiles:
         """Return the dataset with the fault of its split, and with a warning about the files that cannot be opened."""
         root = table.root
         table = replace(table, split_fault=table.split_fault or self.split_fault)
-        if table.format in (PAIRS_FORMAT, UNLABELLED):
+        if table.format in (PAIRS_FORMAT, UNLABELLED) or (table.case_tables and table.has_masks):
             # In these layouts, any table can give the patients.
             table = replace(
                 table, tables=replace(table.tables, patients_fault=table.tables.patients_fault or self.table_fault)

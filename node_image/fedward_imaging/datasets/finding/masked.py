@@ -21,6 +21,7 @@ from fedward_imaging.datasets.guessing.trials import usable_choices
 from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.parsing.files import versions
 from fedward_imaging.datasets.reading.automatic_labels import automatic_label_notices
+from fedward_imaging.datasets.reading.brats import with_release
 from fedward_imaging.datasets.reading.layouts import find_layout
 from fedward_imaging.datasets.reading.named_masks import UnnamedMasksError, check_masks, has_layers
 from fedward_imaging.datasets.refusals import UndescribedError
@@ -35,7 +36,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 def find_cases(snapshot: Snapshot) -> CaseTable:
     """Return a folder's scans with their masks, labels, patients and declared splits."""
-    return assign_beside_masks(with_test_scans(_find_masked(snapshot), snapshot.description))
+    table = with_test_scans(_find_masked(snapshot), snapshot.description)
+    return with_release(assign_beside_masks(table))
 
 
 def _find_masked(snapshot: Snapshot) -> CaseTable:

@@ -18,10 +18,12 @@ from fedward_imaging.datasets.regions import BRATS_CHANNELS, RELEASES
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of
 from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.findings import Code, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
 
 _FILE = re.compile(r"(.+)([-_])(t1ce|t1c|t1gd|t1n|t1w|t1|t2w|t2f|t2|flair|seg)", re.IGNORECASE | re.DOTALL)
+_PARTS = frozenset(("core", "oedema", "enhancing"))
 # The core is non-enhancing tumour (2) and cyst (3).
 _CHILDREN: Labels = {"enhancing": frozenset({1}), "core": frozenset({2, 3}), "oedema": frozenset({4})}
 
@@ -53,6 +55,21 @@ def find_brats(snapshot: Snapshot, wanted: str, declared: Labels) -> CaseTable |
         release = wanted
     folder = CaseTable(snapshot, release, tuple(cases), BRATS_CHANNELS, declared or RELEASES[release])
     return folder if declared or wanted in ("brats2018", "brats2021") else _with_childrens_labels(folder)
+
+
+def with_release(table: CaseTable) -> CaseTable:
+    """Give a table of cases the format of BraTS if it lists the files of that layout, and has its labels.
+
+    A job chooses the nested regions by that format, also at the sites that `fedward data split` has written.
+    """
+    if not (table.case_tables and set(map(label_name, table.labels)) >= _PARTS):
+        return table
+    standard = find_brats(table.snapshot, table.snapshot.layout, table.labels)
+    if standard is None:
+        return table
+    files = {path for case in standard.cases for path in case.files}
+    is_same = all(files.issuperset(case.files) for case in table.cases)
+    return replace(table, format=standard.format) if is_same else table
 
 
 def _is_nifti(case: Case) -> bool:

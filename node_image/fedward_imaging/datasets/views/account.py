@@ -200,11 +200,11 @@ def _paths(table: CaseTable) -> dict[str, Any]:
 
     A standard layout needs none.
     """
-    if table.has_masks and table.format != PAIRS_FORMAT:
-        return {}
     description = table.description
     if table.case_tables:
         return {"caseTable": [relative_path(description.folder, path) for path in table.case_tables]}
+    if table.has_masks and table.format != PAIRS_FORMAT:
+        return {}
     if description.scan_paths:
         return {key: description.document[key] for key in ("scanPath", "maskPath") if key in description.document}
     if table.has_masks:

@@ -1,0 +1,31 @@
+"""The sites of `data split` are declared by a table of cases, and still work as their source does."""
+
+import pytest
+from tests.unit.imaging.datasets.documented_forms import FORMS
+
+from fedward_cli.data.split import split_dataset
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.local.request import Request
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
+
+
+def split(root, name):
+    form = FORMS[name]
+    split_dataset(form.write(root / "source"), root / "sites", sites=2, targets=list(form.targets or ()))
+    return root / "sites/north", root / "sites/south"
+
+
+def table_of(site, name):
+    return open_dataset(site, Selection.for_check(targets=FORMS[name].targets)).table
+
+
+@pytest.mark.parametrize("name", ["brats2021", "brats2023"])
+def test_sites_of_brats_learn_its_nested_regions_even_if_they_lack_a_label(tmp_path, name):
+    north, _ = split(tmp_path, name)
+
+    plan = configure_job(Request(tmp_path / "sites", ()).job(), print, runs_here=False).plan()
+
+    assert table_of(north, name).format == name
+    assert [each.region for each in plan.data.label_values] == ["wt", "tc", "et"]
+    assert plan.training.activation == "sigmoid"
