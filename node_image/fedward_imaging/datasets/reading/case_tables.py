@@ -15,7 +15,7 @@ from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.parsing.path_patterns import CASE, CHANNEL, CLASS, LABEL, PATIENT, SPLIT
 from fedward_imaging.datasets.parsing.split_names import split_within
 from fedward_imaging.datasets.parsing.table import Row, Table
-from fedward_imaging.datasets.parsing.words import relative_path
+from fedward_imaging.datasets.parsing.words import folders_of, relative_path
 from fedward_imaging.datasets.reading.case_list import channel_of, list_cases, mask_files
 from fedward_imaging.datasets.reading.conventions import is_named_mask, mentions_masks
 from fedward_imaging.datasets.refusals import ExplainedError
@@ -250,9 +250,19 @@ def _shared_mask_notices(cases: Sequence[Case]) -> tuple[SiteFinding, ...]:
 def _unlisted_scan_notices(
     cases: Sequence[Case], images: _Images, named: Collection[Path | None]
 ) -> tuple[SiteFinding, ...]:
-    """Warn about the scans that lie among those of the cases and have no row, as those that were added later."""
-    places = {(path.parent, path.suffix) for case in cases for path in case.image_files}
-    unlisted = (path for path in images.paths if path not in named and (path.parent, path.suffix) in places)
+    """Warn about the scans that lie like those of the cases and have no row, such as those that were added later."""
+    places = {folders_of(images.base, path) for case in cases for path in case.image_files}
+    depths = set(map(len, places))
+    # A new patient can have a folder of their own, except where all patients so far share one.
+    has_several_patients = len({case.patient or case.name for case in cases}) > 1
+    levels = list(map(set, zip(*places, strict=False))) if has_several_patients else []
+    common = {level: names.pop() for level, names in enumerate(levels) if len(names) == 1}
+
+    def lies_like_cases(path: Path) -> bool:
+        folders = folders_of(images.base, path)
+        return len(folders) in depths and all(folders[level] == name for level, name in common.items())
+
+    unlisted = (path for path in images.paths if path not in named and lies_like_cases(path))
     return finding_about(
         [relative_path(images.base, path) for path in unlisted if not is_named_mask(images.base, path)],
         Code.FILES_UNUSED,

@@ -1,5 +1,7 @@
 """The sites of `data split` are declared by a table of cases, and still work as their source does."""
 
+import shutil
+
 import pytest
 from tests.unit.imaging.datasets.documented_forms import FORMS
 
@@ -8,6 +10,7 @@ from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.findings import Code
 
 
 def split(root, name):
@@ -29,3 +32,22 @@ def test_sites_of_brats_learn_its_nested_regions_even_if_they_lack_a_label(tmp_p
     assert table_of(north, name).format == name
     assert [each.region for each in plan.data.label_values] == ["wt", "tc", "et"]
     assert plan.training.activation == "sigmoid"
+
+
+def unlisted(site, name):
+    notices = table_of(site, name).notices
+    return {path for notice in notices if notice.code == Code.FILES_UNUSED for path in notice.cases}
+
+
+@pytest.mark.parametrize("name", ["nnunet", "brats2023", "totalsegmentator", "bids", "patterns", "class-folders"])
+def test_the_scans_of_a_patient_who_is_added_to_a_site_get_a_warning(tmp_path, name):
+    north, south = split(tmp_path, name)
+    assert not unlisted(north, name)
+    added = table_of(south, name).cases[0]
+
+    for path in added.files:
+        copy = north / path.relative_to(south)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(path, copy)
+
+    assert unlisted(north, name) == {path.relative_to(south).as_posix() for path in added.image_files}
