@@ -6,9 +6,11 @@ Volumes are arrays [x, y, z] of voxels; lengths are in mm from the centre of the
 
 from __future__ import annotations
 
+import itertools
 import json
 import math
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -22,6 +24,7 @@ from scipy.special import expit
 
 from fedward_cli.data.phantom import README, Volume, read_atlas, require_empty, write_nifti
 from fedward_cli.folders.synthetic import MARKER, mark_synthetic
+from fedward_imaging.cpu import reading_threads
 
 SHAPE = (112, 128, 8)
 SPACING_MM = (1.6, 1.6, 7.0)
@@ -114,7 +117,8 @@ def _write_hospital(out: Path, hospital: Hospital, seed: tuple[int, int]) -> Ite
     folder = out / hospital.name
     gammas = np.exp(np.random.default_rng(seed).normal(0, 0.12, len(CHANNELS)))
     names = [f"synthetic-{hospital.name}-{number:02}" for number in range(1, hospital.patients + 2)]
-    for number, name in enumerate(names, 1):
+
+    def write_patient(number: int, name: str) -> str:
         rng = np.random.default_rng([*seed, number])
         ideal, labels = _draw_patient(rng)
         has_mask = number <= hospital.patients
@@ -124,7 +128,14 @@ def _write_hospital(out: Path, hospital: Hospital, seed: tuple[int, int]) -> Ite
             write_nifti(images / f"{name}_{channel:04}.nii.gz", image, SPACING_MM)
         if has_mask:
             write_nifti(folder / "labelsTr" / f"{name}.nii.gz", labels, SPACING_MM)
-            yield name
+        return name
+
+    _height_above_brain()  # fills the caches, or each thread would read the atlas
+    # Each patient has their own seed, so the threads do not change the scans.
+    with ThreadPoolExecutor(reading_threads()) as threads:
+        for name in threads.map(write_patient, itertools.count(1), names):
+            if name != names[-1]:
+                yield name
     first_test = hospital.training + hospital.validation
     split = {
         "training": names[: hospital.training],
