@@ -29,6 +29,7 @@ from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.names import colour_index, plain_channel, stem_of
 from fedward_imaging.datasets.parsing.files import count_kinds, distinct_images, without_unpacked
 from fedward_imaging.datasets.parsing.words import folders_of
+from fedward_imaging.datasets.reading.case_tables import tabled_cases
 from fedward_imaging.datasets.reading.common_grid import scans_with_common_grid
 from fedward_imaging.datasets.reading.named_masks import is_label_file
 from fedward_imaging.datasets.reading.patterns import described_cases
@@ -57,7 +58,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
 
     A scan is one file with all channels, or files named CASE_0000, CASE_CHANNEL or CASE/CHANNEL. Numbers and the
     volumes of a file follow the dataset.json that `ScanDescriptions` finds, else the order of `channels`. A folder
-    whose dataset.json has a "scanPath" is read by that.
+    whose dataset.json has a "scanPath" is read by that. A "caseTable" gives the files and names of the scans it lists.
 
     Args:
         inputs: files, and folders that are searched at any depth, without the labels in them.
@@ -67,10 +68,12 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
         RefusedError: DATASET_EMPTY if an input is missing or has no image. MODALITY_MISSING if a dataset.json numbers
             several channels, of which the model has none.
     """
-    described = {description.folder: description for given in inputs for description in _with_scan_paths(given)}
+    datasets = {description.folder: description for given in inputs for description in _datasets_in(given)}
+    described = {folder: description for folder, description in datasets.items() if description.scan_paths}
     files = _undescribed_files(inputs, described.keys())
     descriptions = ScanDescriptions(inputs, [*files, *(folder / DESCRIPTION for folder in described)])
-    found = scans_among(files, channels, descriptions)
+    listed = [row for description in datasets.values() for row in _listed_cases(description)]
+    found = _scans_beside_rows(files, listed, channels, descriptions)
     for description in described.values():
         found += _described_scans(description, channels, descriptions)
     if len(inputs) == 1 and inputs[0].is_file():
@@ -105,21 +108,53 @@ def _as_first_channel(scan: Case) -> Case:
     return scan
 
 
-def _with_scan_paths(given: Path) -> list[Description]:
-    """Return the descriptions of the datasets in an input that locate their scans with the pattern "scanPath"."""
+def _datasets_in(given: Path) -> list[Description]:
+    """Return the topmost descriptions in an input."""
     if not given.is_dir():
         return []
     root = given.resolve()
     if is_present(root / DESCRIPTION):
-        found = [read_description(root / DESCRIPTION)]
-        return found if found[0].scan_paths else []
+        return [read_description(root / DESCRIPTION)]
     paths = descriptions_in(root)
     folders = {path.parent for path in paths}
     found = []
     for path in paths:
         is_topmost = folders.isdisjoint(path.parent.parents)
-        if is_topmost and (description := read_own_description(path)) and description.scan_paths:
+        if is_topmost and (description := read_own_description(path)):
             found.append(description)
+    return found
+
+
+def _listed_cases(description: Description) -> list[tuple[Path, Case]]:
+    """Return the cases of a dataset's "caseTable", each with the path from which its name is made later."""
+    if not description.case_tables:
+        return []
+    try:
+        table = tabled_cases(Snapshot.take(description.folder))
+    except RefusedError:
+        # A site's dataset.json may have been copied beside new scans, only to number their channels.
+        return []
+    return [(description.folder / case.name, case) for case in (*table.cases, *table.test_cases)]
+
+
+def _scans_beside_rows(
+    files: Sequence[Path], listed: Sequence[tuple[Path, Case]], channels: Sequence[str], descriptions: ScanDescriptions
+) -> list[tuple[Path, Case]]:
+    """Return the scans of the `listed` cases, and those among the other `files`, which were perhaps added later."""
+    wanted = set(map(plain_channel, channels))
+    found = []
+    names: dict[Path, Path] = {}
+    for name, case in listed:
+        images = {channel: each for channel, each in case.images.items() if channel in wanted and each.channel is None}
+        if images:
+            found.append((name, Case("", images, None)))
+        else:
+            # One file holds all channels, or the model has other names for them, so their numbers decide.
+            names |= dict.fromkeys(case.image_files, name)
+    known = {path for _, case in listed for path in case.files}
+    others = [*names, *(path for path in files if path not in known)]
+    for path, scan in scans_among(others, channels, descriptions):
+        found.append((next((names[each] for each in scan.image_files if each in names), path), scan))
     return found
 
 
