@@ -174,6 +174,7 @@ def test_sheets_may_be_named_after_the_splits(root):
         ({"train_indexes.csv": ["indexes", "0", "12"], "test_indexes.csv": ["indexes", "10"]}, DRAWN, 1),
         ({"dataset.json": {"labels": {"test": [10, 255]}}}, DRAWN, 0),
         ({"test_notes.txt": ["c10 looks odd"]}, DRAWN, 1),
+        ({"README.txt": ["Our scans.", "test: c20, c21"]}, DRAWN, 1),
         ({"cases.csv": table("case,split,dice", "{name},{word},0.8")}, DRAWN, 1),
     ],
     ids=first_name,
@@ -239,7 +240,7 @@ def test_notes_scripts_and_settings_stop_nothing(tmp_path):
     for folder, numbers in (("train", NUMBERS[:8]), ("valid", NUMBERS[8:11]), ("test", NUMBERS[11:])):
         lay_out(tmp_path, folder + "/images/c{n}.png", folder + "/masks/c{n}.png", numbers)
     files = {
-        "README.md": ["train: c10, c11", "test: c12"],
+        "README.md": ["train: c10, c11", "test: c21", "c12 is an example."],
         "train.py": [f"TEST = {TEST}"],
         "evaluate": ["#!/bin/sh", "train=c10.png", "test=c11.png"],
         "data.yaml": ["train: ../train/images", "val: ../valid/images", "test: test", "size: [10, 12]"],

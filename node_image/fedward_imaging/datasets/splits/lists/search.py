@@ -405,9 +405,17 @@ class _Search:
         unplaced = frozenset().union(*named) & self._labelled
         is_prose = self._is_prose(path, document.text)
         is_output = any(map(split_names.names_output, name.parts)) and not (read or self._is_own(path))
-        if self._are_most(unplaced) if is_prose else unplaced:
+        if is_prose and not self._are_most(unplaced):
+            # A note may name a few cases as examples, so only a line such as "test: a, b" counts.
+            unplaced &= self._held_out_by_lines(document.text)
+        if unplaced:
             verdict = Verdict.INCIDENTAL if is_prose or is_output else verdict
             yield Source(path.name, (path,), verdict=verdict, is_own=self._is_own(path), unplaced=unplaced)
+
+    def _held_out_by_lines(self, text: str) -> frozenset[int]:
+        lines = (line.partition(":") for line in text.splitlines())
+        lists = [names for key, _, names in lines if plain_split_of(key.strip("-*• \t")) in HELD_OUT_SPLITS]
+        return frozenset().union(*map(self._cases_called, words_in("\n".join(lists))))
 
     def _listed_numbers(self, title: str, text: str) -> set[str]:
         """Return the short numbers in a file that are more likely cases than sizes or counts."""
