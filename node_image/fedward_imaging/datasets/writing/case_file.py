@@ -186,6 +186,10 @@ class _ClassCells:
             raise ExplainedError(Reason.MALFORMED, cause, f'{cause} ("{clash[0]}")', "rename its column")
         unused = table.tables.columns.get("unused", ()) if self.headings else ()
         self.of_draw = [name for name in dict.fromkeys(columns_of_draw(table)) if name in unused]
+        if clash := [name for name in self.of_draw if is_case_column(name)]:
+            cause = "a column that seems to contain patient IDs is named like a column of the table of cases"
+            remedy = 'give it as "patientColumn" in dataset.json, or rename it'
+            raise ExplainedError(Reason.MALFORMED, cause, f'{cause} ("{clash[0]}")', remedy)
         self._found = {case.name: case for case in table.cases}
 
     def cells_of_draw(self, case: Case) -> dict[str, str]:

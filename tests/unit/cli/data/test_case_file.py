@@ -191,6 +191,20 @@ def test_the_file_keeps_the_columns_that_decide_who_is_drawn_together(tmp_path, 
     assert read_column(after.dataset.table, Selection().data, heading)[0][names[1]] == cells[1]
 
 
+def test_a_suspected_column_does_not_replace_the_names_of_the_cases(tmp_path):
+    names = [f"{number:03}.png" for number in range(20)]
+    rows = [f"{name},HAM_{number // 2:04},{'ab'[number // 2 % 2]}" for number, name in enumerate(names)]
+    table(pictures(tmp_path, names), "\n".join(["image,case,dx", *rows]))
+    with pytest.raises(RefusedError, match="patientColumn"):
+        case_file_of(check(tmp_path))
+
+    (tmp_path / "dataset.json").write_text(json.dumps({"patientColumn": "case"}))
+    before = check(tmp_path)
+    declare_by_file(tmp_path, before)
+
+    assert facts(check(tmp_path)) == facts(before)
+
+
 def test_a_refusal_of_consent_in_the_earlier_workbook_still_stops_the_site(tmp_path):
     book = openpyxl.Workbook()
     for row in [("image", "dx", "consent"), ("a.png", "x", "yes"), ("b.png", "y", "yes")]:
