@@ -33,7 +33,7 @@ from fedward_imaging.classification.logistic import log_probabilities, patient_l
 from fedward_imaging.classification.scan_network import LinearHead, ScanNetwork, TunedHead
 from fedward_imaging.classification.slices import as_viewed, cut_into_pictures
 from fedward_imaging.damage.extreme_values import repair_image
-from fedward_imaging.datasets.checking import largest_lesion
+from fedward_imaging.datasets.checking.lesion_box import largest_lesion
 from fedward_imaging.io.grids import Grid, coincide, nifti_affine
 from fedward_imaging.io.palettes import mask_numbers, palette_of
 from fedward_imaging.training.dinov2 import is_published
