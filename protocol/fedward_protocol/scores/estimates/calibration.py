@@ -6,18 +6,19 @@ Both come from a logistic regression of the label on the logit. For the intercep
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
 
-from fedward_protocol.scores.estimates.histograms import LAST_BIN, SATURATED_BINS, Cell, Group, Histogram, logit_at
+from fedward_protocol.scores.estimates.histograms import LAST_BIN, SATURATED_BINS, Histogram, logit_at
 from fedward_protocol.scores.estimates.intervals import Estimate, Z
 from fedward_protocol.scores.estimates.predictions import Floats
-from fedward_protocol.scores.estimates.roc import effective_cases, pooled_auc, spread
+from fedward_protocol.scores.estimates.roc import SpreadCells, effective_cases, pooled_auc, spread
 
 _MIN_CASES = 10
 """The fewest positive cases, and the fewest negative ones, from which calibration is estimated."""
+_MAX_OTHERS = 1000
 _MAX_STEPS = 100
 _MAX_STEP_LENGTH = 1.0
 """The largest change of a coefficient in one step, because Newton's method overshoots far from the optimum."""
@@ -58,7 +59,7 @@ def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Co
     value = float(regression.coefficients[-1])
     radius = Z * math.sqrt(regression.covariance[-1, -1] * design_effect)
     shifts = (
-        regression.largest_shift(cell, label) for label, side in groups.items() for each in side for cell in each.cells
+        regression.largest_shift(SpreadCells(each.cells), label) for label, side in groups.items() for each in side
     )
     return Coefficient(Estimate(value, value - radius, value + radius), sum(shifts))
 
@@ -91,21 +92,29 @@ class _Regression:
             self.coefficients += step * min(1.0, _MAX_STEP_LENGTH / length)
         return False
 
-    def largest_shift(self, cell: Cell, label: int) -> float:
-        """Estimate, to first order, how much the exact scores in one histogram cell could change the last coefficient.
+    def largest_shift(self, cells: SpreadCells, label: int) -> float:
+        """Estimate, to first order, how much the exact scores in a histogram's cells could change the last coefficient.
 
-        The fit assumes that the cell's cases are spread evenly. This is compared with extreme distributions that have
-        the same mean and variance.
+        The fit assumes that each cell's cases are spread evenly. This is compared with three extreme distributions that
+        have the same mean and variance: one case far above the rest, one case far below the rest, and two equal halves.
         """
-        if cell.cases * cell.squares == cell.sum**2:
-            return 0.0
 
-        def influence(bins: Floats) -> float:
-            inputs, fitted = self._predict(bins)
-            return cell.cases * float(np.mean((inputs @ self.covariance[-1]) * (label - fitted)))
+        def influence(bins: Floats) -> Floats:
+            inputs, fitted = self._predict(np.clip(bins, -LAST_BIN, LAST_BIN))
+            return np.asarray((inputs @ self.covariance[-1]) * (label - fitted))
 
-        assumed = influence((np.flatnonzero(spread(Group((cell,)))) - LAST_BIN).astype(np.float64))
-        return max(abs(influence(bins) - assumed) for bins in _extremes(cell))
+        def lopsided(deviations: Floats, others: Floats) -> Floats:
+            """Return each cell's mean influence if one case lies apart for every `others` that lie together."""
+            apart = influence(cells.means + deviations * np.sqrt(others))
+            together = influence(cells.means - deviations / np.sqrt(others))
+            return (apart + others * together) / (1 + others)
+
+        deviations = np.sqrt(cells.variances)
+        others = np.clip(cells.cases - 1, 1, _MAX_OTHERS)
+        extremes = [lopsided(deviations, others), lopsided(-deviations, others), lopsided(deviations, np.ones(1))]
+        assumed = cells.mean_by_cell(influence((cells.bins - LAST_BIN).astype(np.float64)))
+        shifts = np.abs(np.array(extremes) - assumed).max(axis=0)
+        return float(cells.cases @ np.where(deviations == 0, 0.0, shifts))
 
     def _predict(self, bins: Floats) -> tuple[Floats, Floats]:
         """Return the design matrix (bins, coefficients), and the fitted probability for each histogram bin."""
@@ -113,17 +122,3 @@ class _Regression:
         inputs = np.column_stack([np.ones(len(bins)), logits])[:, : len(self.coefficients)]
         fitted = inputs @ self.coefficients + (0 if self._is_slope else logits)
         return inputs, np.exp(-np.logaddexp(0, -fitted))
-
-
-def _extremes(cell: Cell) -> Iterator[Floats]:
-    """Yield three extreme ways in which the cases of a histogram cell could be spread over its bins.
-
-    All have the cell's mean and variance. The first has one case far above the rest, the second one case far below the
-    rest, and the third two equal halves.
-    """
-    mean = cell.sum / cell.cases
-    deviation = math.sqrt(cell.cases * cell.squares - cell.sum**2) / cell.cases
-    others = min(cell.cases - 1, 1000)
-    lopsided = np.append(np.full(others, -1 / math.sqrt(others)), math.sqrt(others))
-    for standardised in (lopsided, -lopsided, np.array([-1.0, 1.0])):
-        yield np.clip(mean + deviation * standardised, -LAST_BIN, LAST_BIN)

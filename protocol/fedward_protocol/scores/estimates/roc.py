@@ -159,12 +159,58 @@ def auc_pseudo_values(classes: Iterable[Predictions]) -> dict[int, float]:
     return {int(patient): float(values[patient]) / len(usable) for patient in present}
 
 
+class SpreadCells:
+    """A histogram's cells as arrays, each with the range of bins over which its cases are assumed to lie.
+
+    A range is chosen so that an even spread over it has the cell's mean and variance.
+
+    Attributes:
+        cases: each cell's number of cases.
+        means: the mean of each cell's bin numbers.
+        variances: their variance.
+        starts: the index of each cell's first bin, counted from the histogram's first.
+        widths: each cell's number of bins.
+        bins: the indices of the first cell's bins, followed by those of the second, and so on.
+    """
+
+    def __init__(self, cells: Sequence[Cell]) -> None:
+        self.cases = np.array([cell.cases for cell in cells], np.float64)
+        self.means = np.array([cell.sum for cell in cells], np.float64) / self.cases
+        # These products can exceed NumPy's integers.
+        self.variances = np.array([(cell.cases * cell.squares - cell.sum**2) / cell.cases**2 for cell in cells])
+        centres = self.means + LAST_BIN
+        radii = (np.sqrt(12 * self.variances + 1) - 1) / 2
+        self.starts = np.maximum(0, np.rint(centres - radii)).astype(np.intp)
+        self.widths = np.minimum(_BINS, np.rint(centres + radii) + 1).astype(np.intp) - self.starts
+        self._firsts = np.cumsum(self.widths) - self.widths
+        self.bins = np.arange(self.widths.sum()) + np.repeat(self.starts - self._firsts, self.widths)
+
+    def counts(self) -> Floats:
+        """Return the estimated number of cases in each bin of the whole histogram."""
+        return np.asarray(np.bincount(self.bins, self.for_each_bin(self.cases / self.widths), _BINS), np.float64)
+
+    def for_each_bin(self, of_cells: Floats) -> Floats:
+        """Repeat each cell's value for each of its `bins`."""
+        return np.repeat(of_cells, self.widths)
+
+    def sum_by_cell(self, of_bins: Floats) -> Floats:
+        """Return each cell's sum, given a value for each of `bins`."""
+        return np.asarray(np.add.reduceat(of_bins, self._firsts))
+
+    def mean_by_cell(self, of_bins: Floats) -> Floats:
+        return self.sum_by_cell(of_bins) / self.widths
+
+    def centred(self, of_bins: Floats) -> Floats:
+        """Subtract its cell's mean from the value of each of `bins`."""
+        return of_bins - self.for_each_bin(self.mean_by_cell(of_bins))
+
+
 class _Side:
     """The score histograms of either the positive or the negative cases, for each site and summed over the sites."""
 
     def __init__(self, groups: Sequence[Group]) -> None:
-        self.groups = groups
-        self.sites = [spread(group) for group in groups]
+        self.cells = [SpreadCells(group.cells) for group in groups]
+        self.sites = [cells.counts() for cells in self.cells]
         self.total: Floats = np.sum(self.sites, axis=0)
         self.cases = sum(group.cases for group in groups)
         self.patients = sum(group.patients for group in groups)
@@ -206,39 +252,37 @@ class _MergedHistograms:
             return 0.0
         variance = 0.0
         for own, other in self.directions:
-            for group, same_site in zip(own.groups, other.sites, strict=True):
-                elsewhere = other.total - same_site
-                variance += sum(_order_variance(cell, elsewhere) for cell in group.cells)
+            for cells, same_site in zip(own.cells, other.sites, strict=True):
+                variance += _order_variance(cells, other.total - same_site)
         return max(0.0, variance) / self.pairs**2
 
 
-def _order_variance(cell: Cell, others: Floats) -> float:
-    """Return the variance that the unknown order of cases within one histogram cell adds to the AUC's numerator.
+def _order_variance(cells: SpreadCells, others: Floats) -> float:
+    """Return the variance that the unknown order of cases within each histogram cell adds to the AUC's numerator.
 
-    That numerator counts the pairs in which a case of `cell` scores higher than a case of `others`, which gives the
+    That numerator counts the pairs in which a case of `cells` scores higher than a case of `others`, which gives the
     number of opposing cases in each bin.
 
-    If the cell is one bin, a case is equally likely to be above 0, 1, ... or all n others in it. This uniform
+    If a cell is one bin, a case is equally likely to be above 0, 1, ... or all n others in it. This uniform
     distribution has the variance n (n + 2) / 12. Cases in a saturated bin have equal scores, so their order is known.
 
-    If the cell has several bins, a case's rank among the others rises with its bin. The cell's mean bin is known, which
+    If a cell has several bins, a case's rank among the others rises with its bin. The cell's mean bin is known, which
     fixes the sum of any straight line through these ranks. Two parts remain uncertain: the ranks' deviations from the
     least-squares line, and an approximation for the order within bins. The cell's cases count as independent.
     """
-    start, stop = _range(cell)
-    overlapping = others[start:stop]
-    count = float(overlapping.sum())
-    if not count:
-        return 0.0
-    if len(overlapping) == 1:
-        is_saturated = start - LAST_BIN in SATURATED_BINS
-        return 0.0 if is_saturated else cell.cases * count * (count + 2) / 12
-    ranks = _below(overlapping)
-    offsets = np.arange(len(ranks)) - (len(ranks) - 1) / 2
-    slope = (offsets @ ranks) / (offsets @ offsets)
-    between_bins = (ranks - slope * offsets).var()
-    within_bins = (count + np.mean(overlapping**2)) / 12
-    return cell.cases * float(between_bins + within_bins)
+    overlapping = others[cells.bins]
+    counts = cells.sum_by_cell(overlapping)
+    is_saturated = np.isin(cells.starts - LAST_BIN, SATURATED_BINS)
+    of_one_bin = np.where(is_saturated, 0.0, counts * (counts + 2) / 12)
+
+    ranks = cells.centred(_below(others)[cells.bins])
+    offsets = cells.centred(cells.bins.astype(np.float64))
+    is_wide = cells.widths > 1
+    slopes = cells.sum_by_cell(offsets * ranks) / np.where(is_wide, cells.sum_by_cell(offsets**2), 1)
+    between_bins = cells.mean_by_cell((ranks - cells.for_each_bin(slopes) * offsets) ** 2)
+    within_bins = (counts + cells.mean_by_cell(overlapping**2)) / 12
+    variances = np.where(is_wide, between_bins + within_bins, of_one_bin)
+    return float(cells.cases @ np.where(counts == 0, 0.0, variances))
 
 
 def hanley_variance(auc: _Values, positives: float, negatives: float) -> _Values:
@@ -273,27 +317,12 @@ def effective_cases(groups: Sequence[Group]) -> float:
     return sum(group.cases for group in groups) ** 2 / sum(group.cases * group.design_effect for group in groups)
 
 
-def _range(cell: Cell) -> tuple[int, int]:
-    """Return the start and stop index of the bins over which the cases of a histogram cell are assumed to lie.
-
-    The range is chosen so that an even spread over it has the cell's mean and variance.
-    """
-    centre = cell.sum / cell.cases + LAST_BIN
-    variance = (cell.cases * cell.squares - cell.sum**2) / cell.cases**2
-    radius = (math.sqrt(12 * variance + 1) - 1) / 2
-    return max(0, round(centre - radius)), min(_BINS, round(centre + radius) + 1)
-
-
 def spread(group: Group) -> Floats:
     """Expand a histogram whose cells merge several bins into an estimated number of cases for each single bin.
 
     The cases of a cell are spread evenly over a range of bins that has their mean and variance.
     """
-    counts = np.zeros(_BINS)
-    for cell in group.cells:
-        start, stop = _range(cell)
-        counts[start:stop] += cell.cases / (stop - start)
-    return counts
+    return SpreadCells(group.cells).counts()
 
 
 def _below(counts: Floats) -> Floats:
