@@ -7,7 +7,7 @@ the other cells where they may. A cell that a site has kept is known only within
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.records.confusion import Confusion
@@ -34,7 +34,7 @@ class SiteMatrix:
         mistaken: for each released class, the cases that were called so and are in no known cell.
     """
 
-    def __init__(self, classes: Mapping[str, Confusion], released: Mapping[Cell, int]) -> None:
+    def __init__(self, classes: Mapping[str, Confusion], released: Mapping[Cell, int], labels: Collection[str]) -> None:
         self.classes = classes
         self.known: dict[Cell, int] = {}
         self.missed: dict[str, int] = {}
@@ -51,6 +51,15 @@ class SiteMatrix:
                 self.missed[given] -= cases
                 self.mistaken[called] -= cases
 
+        self._room_in_row: dict[str, int] = {}
+        self._room_in_column: dict[str, int] = {}
+        for label in classes:
+            in_row = [called for called in labels if (label, called) not in self.known]
+            self._room_in_row[label] = sum(self.mistaken.get(called, self.missed[label]) for called in in_row)
+            in_column = [given for given in labels if (given, label) not in self.known]
+            if all(given in self.missed for given in in_column):
+                self._room_in_column[label] = sum(self.missed[given] for given in in_column)
+
     def has_all(self, labels: Sequence[str]) -> bool:
         """Return whether the site has released all these classes, and each case has and is called one of them."""
         if set(labels) != set(self.classes):
@@ -59,18 +68,18 @@ class SiteMatrix:
         are_exclusive = all(each.positives + each.negatives == cases for each in self.classes.values())
         return are_exclusive and sum(self.missed.values()) == sum(self.mistaken.values())
 
-    def limits(self, cell: Cell, labels: Sequence[str]) -> tuple[int, int]:
+    def limits(self, cell: Cell) -> tuple[int, int]:
         """Return the fewest and the most cases that a cell in the row of a released class can have."""
         if cell in self.known:
             return self.known[cell], self.known[cell]
         given, called = cell
         missed = self.missed[given]
-        most = min(missed, self.mistaken.get(called, missed))
-        others = [label for label in labels if label != called and (given, label) not in self.known]
-        least = missed - sum(self.mistaken.get(label, missed) for label in others)
-        rivals = [label for label in labels if label != given and (label, called) not in self.known]
-        if called in self.mistaken and all(label in self.missed for label in rivals):
-            least = max(least, self.mistaken[called] - sum(self.missed[label] for label in rivals))
+        mistaken = self.mistaken.get(called, missed)
+        most = min(missed, mistaken)
+        # The cell must take the cases for which the rest of its row, or of its column, has no room.
+        least = missed - (self._room_in_row[given] - mistaken)
+        if called in self._room_in_column:
+            least = max(least, mistaken - (self._room_in_column[called] - missed))
         return min(most, max(0, least)), most
 
 
@@ -115,8 +124,7 @@ class ClassMatrix:
 
     def limits(self, given: str, called: str) -> tuple[int, int]:
         """Return the fewest and the most cases that a cell can have. They are equal if the cell is known."""
-        labels = list(self.names)
-        parts = [site.limits((given, called), labels) for site in self.sites.values() if given in site.classes]
+        parts = [site.limits((given, called)) for site in self.sites.values() if given in site.classes]
         return sum(least for least, _ in parts), sum(most for _, most in parts)
 
     @property
@@ -172,7 +180,7 @@ def class_matrices(
         parts = {}
         for site in sites:
             classes = {label: confusions[site, label] for label in names if (site, label) in confusions}
-            parts[site] = SiteMatrix(classes, released[site])
+            parts[site] = SiteMatrix(classes, released[site], names)
         if len(names) < FEWEST_CLASSES or not any(part.classes for part in parts.values()):
             continue
         if classification or _are_exclusive(parts.values(), labels):
