@@ -17,11 +17,13 @@ def right_decisions(cases: Mapping[CaseKey, Sequence[ScoredCase]], result: Resul
     `result` is that of any of the runs.
     """
     found: dict[tuple[str, str], ByRun] = {}
+    labels = {label for runs in cases.values() for label in runs[0].predictions}
+    names = {label: _names(label, result) for label in labels}
     for key, runs in cases.items():
         for label, first in runs[0].predictions.items():
             if not all(label in case.predictions for case in runs):
                 continue
-            positive, negative = (found.setdefault(name, {}) for name in _names(label, result))
+            positive, negative = (found.setdefault(name, {}) for name in names[label])
             covered = positive if first.is_positive else negative
             covered[key] = [float(case.predictions[label].is_predicted == first.is_positive) for case in runs]
     return found
