@@ -21,7 +21,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.known_metrics import direction_of
-from fedward_protocol.scores.presence import BY_PRESENCE, may_be_mixed, presence_names
+from fedward_protocol.scores.presence import BY_PRESENCE, has_scores_by_presence, may_be_mixed
 from fedward_protocol.scores.shown_metrics import IN_A_SCRAPE, most_important
 from fedward_server import events
 from fedward_server.connections import Connection, Connections
@@ -173,7 +173,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
 
 def _score_samples(state: JobState) -> Iterator[Sample]:
     plan = state.plan
-    has_mixed_scores = plan.model.is_built_in and presence_names(plan.data.region_names)
+    has_mixed_scores = plan.model.is_built_in and has_scores_by_presence(plan.data.region_names)
     for metric, value in state.scores.items():
         yield "metric", (metric,), value
         if has_mixed_scores and may_be_mixed(metric, state.scores):

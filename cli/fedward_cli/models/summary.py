@@ -14,7 +14,7 @@ from fedward_protocol.classifier import show_target
 from fedward_protocol.kept_models import CASES, LABELS_PAGE, LOCAL, MODEL, SCORES, Receipt, Scores
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.scores.presence import presence_names
+from fedward_protocol.scores.presence import has_scores_by_presence
 
 _SHOWN_METRICS = 4
 
@@ -54,7 +54,7 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
 def _scores(folder: Path, plan: Plan) -> Iterator[str]:
     metric = plan.evaluation.metric
     task = plan.model.built_in_task
-    is_mixed = task and task.has_regions and presence_names(plan.data.region_names)
+    is_mixed = task and task.has_regions and has_scores_by_presence(plan.data.region_names)
     titles = {"dice": "mixed Dice (a false positive counts as 0)"} if is_mixed else {}
     try:
         splits = Scores.model_validate_json((folder / SCORES).read_bytes()).root

@@ -24,8 +24,8 @@ from fedward_protocol.scores.presence import (
     FALSE_ALARMS,
     GAIN,
     WHERE_PRESENT,
+    has_scores_by_presence,
     name_of,
-    presence_names,
 )
 from fedward_protocol.scores.region_metrics import TOO_LARGE
 
@@ -55,7 +55,7 @@ _Known = dict[str, _Sums]
 
 def presence_scores(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[Score]:
     """Yield the scores that the sites' sums give, for all sites together and for each one."""
-    for region in (ALL_REGIONS, *regions) if presence_names(regions) else ():
+    for region in (ALL_REGIONS, *regions) if has_scores_by_presence(regions) else ():
         known = {name: _known_at(site, region, regions) for name, site in sites.items()}
         for metric in _MEASURE_OF:
             by_site = {name: own[metric] for name, own in known.items() if metric in own}
@@ -71,7 +71,7 @@ def sums_where_present(
     sites: Mapping[str, SiteEvaluation], regions: Sequence[str]
 ) -> Iterator[tuple[str, str, list[Moments]]]:
     """Yield each score of the drawn regions that can be compared between sites: its metric, region and sites' sums."""
-    if not presence_names(regions):
+    if not has_scores_by_presence(regions):
         return
     known = {
         region: [_known_at(site, region, regions) for site in sites.values()] for region in (ALL_REGIONS, *regions)
@@ -92,7 +92,7 @@ def _has_positives(known: _Known) -> bool:
 
 def has_no_false_positive(site: SiteEvaluation, regions: Sequence[str]) -> bool:
     """Return whether a site's sums show that its mixed scores cover only drawn regions."""
-    if not presence_names(regions):
+    if not has_scores_by_presence(regions):
         return False
     scopes = (ALL_REGIONS,) if site.summaries.presence else regions
     return all(_is_unmarked(site, region, _sent_or_derived(site, region, regions)) for region in scopes)

@@ -17,7 +17,7 @@ from fedward_protocol.scores.marked_sizes import (
     SCAN_SENSITIVITY,
     SCAN_SPECIFICITY,
     share_of_unknown_sizes,
-    size_at,
+    sizes_at,
     threshold_of,
 )
 
@@ -59,10 +59,11 @@ class ScanScores:
             histograms = list(by_site.values())
             if points := roc.roc_curve(histograms):
                 thresholds = [each.threshold for each in points]
+                sized = zip(sizes_at(thresholds), points, strict=True)
                 yield RocCurve(
                     split=self._split,
                     label=region,
-                    points=tuple((size_at(each.threshold), each.sensitivity, each.specificity) for each in points),
+                    points=tuple((size, each.sensitivity, each.specificity) for size, each in sized),
                     error_bound=None if self._are_coarse(list(by_site)) else curve_error(histograms, thresholds),
                 )
 

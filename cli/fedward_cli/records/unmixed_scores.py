@@ -10,7 +10,13 @@ from typing import TypeVar
 
 from fedward_cli.records.scores import Heterogeneity, Score, Split, SubgroupScore
 from fedward_protocol.scores.clinical import FALSE_LESIONS, LESION_SENSITIVITY, SENSITIVITY, VOLUME_ERROR
-from fedward_protocol.scores.presence import ALL_REGIONS, DICE_PRESENT, FALSE_ALARMS, WHERE_PRESENT, presence_names
+from fedward_protocol.scores.presence import (
+    ALL_REGIONS,
+    DICE_PRESENT,
+    FALSE_ALARMS,
+    WHERE_PRESENT,
+    has_scores_by_presence,
+)
 from fedward_protocol.scores.region_metrics import TOO_LARGE
 
 _Row = TypeVar("_Row", SubgroupScore, Heterogeneity)
@@ -20,7 +26,7 @@ class UnmixedScores:
     """Gives the scores of a run their second name wherever no false positive is part of them."""
 
     def __init__(self, scores: Sequence[Score], regions: Sequence[str]) -> None:
-        self._scores = scores if presence_names(regions) else ()
+        self._scores = scores if has_scores_by_presence(regions) else ()
         self._regions = regions
         self._means = {_key(score): score for score in self._scores if score.statistic != "gain"}
         self._sites = list(dict.fromkeys(score.site for score in self._scores if score.site))

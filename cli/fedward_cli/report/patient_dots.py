@@ -20,10 +20,10 @@ from fedward_cli.report.wording import split_term
 from fedward_cli.runs import Run
 from fedward_protocol.scores.presence import (
     ALL_REGIONS,
+    has_scores_by_presence,
     has_single_regions,
     labels_in_scope,
     mean_where_present,
-    presence_names,
 )
 from fedward_protocol.scores.region_metrics import TOO_LARGE
 
@@ -55,7 +55,7 @@ def patient_strips(run: Run) -> list[Strip]:
     groups: dict[tuple[Split, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     for case in cases:
         dice = case.values.get("dice", math.nan)
-        if presence_names(result.regions) and case.drawn:
+        if has_scores_by_presence(result.regions) and case.drawn:
             is_by_region = has_single_regions(case.values, result.regions)
             labels = labels_in_scope(case.drawn, ALL_REGIONS, is_by_region=is_by_region)
             dice = mean_where_present("dice", labels, case.values)

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from fedward_cli.records import Result, Score
 from fedward_cli.report import wording
-from fedward_protocol.scores.presence import FALSE_ALARMS, WHERE_PRESENT, presence_names
+from fedward_protocol.scores.presence import FALSE_ALARMS, WHERE_PRESENT, has_scores_by_presence
 
 _Score = TypeVar("_Score", bound=Score)
 
@@ -23,14 +23,14 @@ _SHOWN_NAMES = wording.MIXED | {stored: measure for measure, stored in WHERE_PRE
 
 def as_shown(score: _Score, result: Result) -> _Score:
     """Return a stored score under the report's name for its metric."""
-    if presence_names(result.regions) and score.metric in _SHOWN_NAMES:
+    if has_scores_by_presence(result.regions) and score.metric in _SHOWN_NAMES:
         return score.model_copy(update={"metric": _SHOWN_NAMES[score.metric]})
     return score
 
 
 def stored_name(metric: str, result: Result) -> str:
     """Return the name under which a run stores a metric of the report."""
-    if not presence_names(result.regions):
+    if not has_scores_by_presence(result.regions):
         return metric
     return WHERE_PRESENT.get(metric, wording.unmixed(metric))
 

@@ -17,7 +17,7 @@ from fedward_protocol.classifier import show_threshold
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of, known_metric, split_name, unit_of
-from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, WHERE_PRESENT, presence_names
+from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, WHERE_PRESENT, has_scores_by_presence
 from fedward_protocol.text import listed
 
 APPROXIMATELY = "≈"
@@ -107,7 +107,7 @@ def _unit(metric: str, result: Result) -> str:
 
 def curve_metric(metric: str, result: Result) -> str:
     """Return the report's name for a metric by round, which is mixed unless no validation case lacks a region."""
-    if not presence_names(result.regions):
+    if not has_scores_by_presence(result.regions):
         return metric
     validation = [score for score in result.scores if score.split == "validation"]
     lacks_regions = any(score.metric == FALSE_ALARMS for score in validation)

@@ -194,11 +194,11 @@ def threshold_of(smallest: float) -> float:
     return float(probability_at(_positions([smallest]))[0])
 
 
-def size_at(threshold: float) -> float:
-    """Return the size that a threshold of scores stands for, to four digits. It is 0 below the grid."""
-    steps = (float(position_of(np.array(threshold))) + 0.5 - _FIRST_BIN) / _BINS_PER_STEP
-    size = np.exp(np.interp(steps, np.arange(len(GRID)), np.log(GRID), left=-np.inf))
-    return float(f"{size:.4g}")
+def sizes_at(thresholds: Sequence[float]) -> list[float]:
+    """Return the size that each threshold of scores stands for, to four digits. It is 0 below the grid."""
+    steps = (position_of(np.array(thresholds)) + 0.5 - _FIRST_BIN) / _BINS_PER_STEP
+    sizes = np.exp(np.interp(steps, np.arange(len(GRID)), np.log(GRID), left=-np.inf))
+    return [float(f"{size:.4g}") for size in sizes]
 
 
 def _positions(sizes: ArrayLike) -> Floats:

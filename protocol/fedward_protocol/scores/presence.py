@@ -56,7 +56,9 @@ def labels_in_scope(labels: Labels, region: str, *, is_by_region: bool) -> Label
     """Return the labels that a score of one region, or of all, covers. Without scores by region they count as one."""
     if labels and not is_by_region:
         return {ALL_REGIONS: any(labels.values())}
-    return {name: is_drawn for name, is_drawn in labels.items() if region in (ALL_REGIONS, name)}
+    if region == ALL_REGIONS:
+        return labels
+    return {region: labels[region]} if region in labels else {}
 
 
 def mean_where_present(measure: str, labels: Labels, values: Values) -> float:
@@ -74,9 +76,14 @@ def false_positive(overlap: str, labels: Labels, values: Values) -> float:
     return float(any(values.get(name) == 0 for name in names)) if names else math.nan
 
 
+def has_scores_by_presence(regions: Sequence[str]) -> bool:
+    """Return whether a job scores drawn and absent regions apart. BraTS scores every region of a case instead."""
+    return bool(regions) and not is_brats(regions)
+
+
 def presence_names(regions: Sequence[str]) -> list[str]:
-    """Return the names of the sums that a site can send. BraTS has none, because it scores every region of a case."""
-    if not regions or is_brats(regions):
+    """Return the names of the sums that a site can send."""
+    if not has_scores_by_presence(regions):
         return []
     scopes = (ALL_REGIONS, *regions)
     names = [name_of(metric, region) for region in scopes for metric in BY_PRESENCE]
@@ -111,7 +118,7 @@ def columns_by_presence(
     A case has NaN for a score that does not cover it. The result is empty if a job has no such scores.
     """
     regions = list(drawn)
-    if not presence_names(regions):
+    if not has_scores_by_presence(regions):
         return {}
     cases = list(_cases(values, drawn))
     is_by_region = all(has_single_regions(scores, regions) for _, scores in cases)
