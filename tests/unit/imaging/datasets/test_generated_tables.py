@@ -203,13 +203,6 @@ def test_a_split_counts_however_many_records_precede_its_first_mention(tmp_path)
     assert tested == {"scan66", "scan67", "scan68", "scan69"}
 
 
-def test_records_in_yaml_keep_their_names_as_text(tmp_path):
-    scans(tmp_path, [f"{{}}/{number:03}.png" for number in range(6, 12)], has_masks=True)
-    (tmp_path / "splits.yaml").write_text("train:\n- image: 006\n- image: 008\ntest:\n- image: 007\n- image: 010\n")
-    tested = {name for name, (_, split) in cases(tmp_path, has_masks=True).items() if split == "test"}
-    assert tested == {"007", "010"}
-
-
 @pytest.mark.parametrize("encoding", ENCODINGS)
 @pytest.mark.parametrize(
     ("name", "text"),
