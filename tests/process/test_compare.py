@@ -17,6 +17,7 @@ from tests.unit.imaging.classification.factories import published_backbone, writ
 
 from fedward_cli import api
 from fedward_cli.records import read_result
+from fedward_cli.study.patients import search_run
 
 pytestmark = pytest.mark.process
 
@@ -98,6 +99,8 @@ def test_a_patient_is_erased_from_every_run_that_has_scored_them(study, tmp_path
     assert not (out / ".shared-features").exists()
     (out / ".shared-features").mkdir()  # as a stopped comparison of linear heads leaves it
     (out / ".shared-features/south.db").write_bytes(b"features")
+    of_one_run = search_run(case[:2], out / "runs/federated-seed-0", only=["south"])
+    assert any(f"--from {out}" in obstacle for obstacle in of_one_run.obstacles)
 
     # A researcher's own program may hold anything, so the erasure is reported as incomplete.
     fedward("audit", "patient", case[:2], "--from", out, "--erase", "--only=south", code=1)

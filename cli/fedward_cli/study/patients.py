@@ -331,10 +331,15 @@ class _Place:
 
 def _add_shared_features(answer: Answer, top: Folder, places: Sequence[_Place], *, erase: bool) -> None:
     """Add the features that an unfinished comparison keeps. They name no patient, so all of them are deleted."""
-    features = top.out / COMPARED_FEATURES
     readers = [place for place in places if place.may_have_read]
-    if readers and any(features.glob("*")):
+    if not readers:
+        return
+    features = top.out / COMPARED_FEATURES
+    if any(features.glob("*")):
         readers[0].add_copies(answer, [Copy.whole(features, Content.FEATURES)], top.out, erase=erase)
+    comparison = top.out.resolve().parent.parent
+    if any((comparison / COMPARED_FEATURES).glob("*")):
+        answer.obstacles.append(f"this run's comparison has features of their scans; repeat with --from {comparison}")
 
 
 def _add_local_records(answer: Answer, top: Folder, places: Collection[_Place], *, erase: bool) -> None:
