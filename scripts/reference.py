@@ -32,7 +32,6 @@ USUAL_FIELDS = (
     "sites.names",
     "resources.gpu.count",
     "study",
-    "aggregation.secure",
     "training.differentialPrivacy.targetEpsilon",
     "evaluation.externalSites",
     "waitForRepair",

@@ -140,7 +140,7 @@ def approve(
         ),
     ] = False,
 ) -> None:
-    """Approve a job at a hospital whose SitePolicy has approval: manual.
+    """Approve a job that waits at a hospital.
 
     At the hub, "fedward approve site NAME" admits a site that was invited with --approval manual.
     """
