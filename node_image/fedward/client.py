@@ -23,7 +23,7 @@ from fedward.exchange import tensor_settings
 from fedward.initial import find_unexchanged, load_initial
 from fedward.job_file import Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, copy_buffers, tied_parameters
-from fedward.splits import has_test, identifiers, is_external, place
+from fedward.splits import check_unlisted_cases, has_test, identifiers, is_external, place
 from fedward.standalone import Standalone
 from fedward.task import Task
 from fedward.tensor_roles import write_roles
@@ -171,6 +171,7 @@ class Federation:
         self.set_aside_cases = 0
         self.traits: tuple[str, ...] = ()
         self.test_cases: int | None = None
+        self._has_listed_cases = False  # through `cases` or `split`
         self._patient_counts: dict[str, Any] = {}  # of a built-in task, by split
         self._used_patients: set[str] = set()  # for training or validation
         self._test_patients: set[str] = set()
@@ -252,6 +253,7 @@ class Federation:
 
     def _count(self, patients: Split[str]) -> None:
         """Set the numbers of training, validation and test cases, given the patient of each case in each split."""
+        self._has_listed_cases = True
         self.training_cases = len(patients.training)
         self.validation_cases = len(patients.validation)
         self.test_cases = len(patients.test)
@@ -266,6 +268,8 @@ class Federation:
             )
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         if not self._is_connected:
+            if self._job.plan["model"].get("script") and not self._has_listed_cases:
+                check_unlisted_cases(self._job)
             self._announced_cases = self.training_cases
             self._connect()
         while (message := self._receive()) is not None:

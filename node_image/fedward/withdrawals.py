@@ -77,15 +77,27 @@ def check_enforced(cases: Sequence[GivenCase], declarations: Declarations, unset
     if uses_same_names or all(case.own.files for case in unknown):
         doubtful = _named_in_tables(doubtful, declarations.root)
     if lines := hidden | doubtful:
-        raise not_enforceable(lines)
+        raise _not_enforceable(lines)
 
 
-def not_enforceable(lines: Iterable[Line]) -> RefusedError:
+def check_no_opt_outs(declarations: Declarations) -> None:
+    """Raise an error if a patient in the dataset may have opted out.
+
+    This is for a program or a bundle whose own code finds its cases, so that Fedward cannot remove that patient's.
+    """
+    root = declarations.root
+    absent = {each.line for each in declarations.opt_outs.verdicts if each.doubt is Doubt.NOBODY}
+    if lines := [line for line in read_opt_outs(root).lines if line not in absent and not line.is_header]:
+        raise _not_enforceable(lines)
+
+
+def _not_enforceable(lines: Iterable[Line]) -> RefusedError:
     """Return the refusal for opt-outs that cannot be related to a program's cases. It names no patient."""
     ordered = tuple(sorted(lines, key=lambda line: (line.file, line.number)))
     detail = (
         f"{Objection(Doubt.NOBODY, ordered, frozenset()).places}: the opt-out cannot be enforced, because the "
-        "program's cases do not show whose they are; use federation.cases(), or list the cases by their files. "
+        "program's cases do not show whose they are; use federation.cases(), or list the cases by their files "
+        "for federation.split() or in the bundle. "
         "Or remove the patient from the dataset, and then start the line with #"
     )
     return RefusedError(Reason.DATASET_UNREADABLE, detail)

@@ -11,7 +11,7 @@ import pytest
 
 from fedward_cli import api
 from fedward_cli.records import read_rounds
-from fedward_node.gateway.audit_log.audit import verify
+from fedward_node.gateway.audit_log.audit import read_records, verify
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.process
@@ -120,12 +120,22 @@ def test_an_error_selects_its_lowest_value_and_is_plotted_as_such(capsys):
 
 
 def test_an_opt_out_that_a_program_may_miss_is_the_first_finding():
+    for number in range(40):
+        Path(f"north/{number}.h5").write_text(str(number))
+    edit("for task in", "files = sorted(federation.data.glob('*.h5'))\nfederation.split(files, files)\nfor task in")
     Path("north/opt-out.txt").write_text("misspelt")
     finished = run(out="out")
     assert finished.result.findings[0].code == "OptOutUnknown"
     assert "misspelt" not in Path("out/model-card.md").read_text("utf-8")
     Path("north/opt-out.txt").touch()
     assert run(out="out").result.findings == finished.result.findings
+
+
+def test_an_opt_out_stops_a_program_that_opens_its_files_by_itself_before_the_next_round():
+    edit("    task.submit", "    (federation.data / 'opt-out.txt').write_text('ann')\n    task.submit")
+    with pytest.raises(api.RunFailedError, match="the opt-out cannot be enforced"):
+        run(out="out", rounds=3)
+    assert [each["event"] for each in read_records(Path("out/audit/north"))].count("update") == 1
 
 
 def test_a_program_that_reports_an_epsilon_is_not_continued():

@@ -99,8 +99,10 @@ class CohortKeeper:
         with suppress(RefusedError):
             if not await self.has_new_opt_outs():
                 return
-        _log.warning("the opt-outs have changed since the last task, so no scores of single cases are kept")
         cohort = self._folder.read_fixed()
+        if not cohort.members:  # the program opens its files by itself
+            return
+        _log.warning("the opt-outs have changed since the last task, so no scores of single cases are kept")
         await asyncio.to_thread(self._erase, cohort, {member.patient for member in cohort.members})
 
     async def abandon(self, token: bytes) -> None:
@@ -129,11 +131,7 @@ class CohortKeeper:
         Raises:
             RefusedError: the opt-outs cannot be read.
         """
-        has_changed = await self._opt_outs.has_changed()
-        follows_opt_outs = bool(self._reported) or self._plan.model.bundle is not None
-        if self._opt_outs.lines and not follows_opt_outs:
-            _log.warning("the dataset lists opt-outs, but this program uses neither federation.cases() nor split()")
-        return follows_opt_outs and has_changed
+        return await self._opt_outs.has_changed()
 
     async def _send(self, token: bytes, cohort: bytes) -> RefusedError | None:
         """Send the cohort to the gateway. HELD_OUT_CHANGED is returned, so that the caller can finish an erasure."""

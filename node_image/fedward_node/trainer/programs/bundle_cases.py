@@ -14,10 +14,8 @@ from fedward.declarations import Declarations
 from fedward.given_cases import files_of
 from fedward.job_file import Job
 from fedward.splits import is_external, place
-from fedward.withdrawals import not_enforceable
+from fedward.withdrawals import check_no_opt_outs
 from fedward_imaging.programs.declarations import read_declarations
-from fedward_protocol.datasets.opt_out_matching import Doubt
-from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import Split
@@ -71,7 +69,7 @@ class CaseLists:
         are_lists = bool(found) and all(isinstance(each, list | tuple) for each in found.values())
         if not (are_lists and all(files_of(case, root) for each in found.values() for case in each)):
             self._not_applied = read_declarations(root, Data.model_validate(job.plan["data"]))
-            _check_no_opt_outs(self._not_applied)
+            check_no_opt_outs(self._not_applied)
             return
         if is_external(job):
             found = {Split.VALIDATION: found.get(Split.VALIDATION, [])}
@@ -156,14 +154,3 @@ def _referred(config: ConfigParser, key: str) -> tuple[str, Any]:
     while isinstance(value := config.get(key), str) and value.startswith("@"):
         key = value[1:].replace("#", "::")
     return key, value
-
-
-def _check_no_opt_outs(declarations: Declarations) -> None:
-    """Raise an error if a patient in the dataset may have opted out.
-
-    This is for a bundle whose own code finds its cases, so that Fedward cannot remove that patient's cases from them.
-    """
-    root = declarations.root
-    absent = {each.line for each in declarations.opt_outs.verdicts if each.doubt is Doubt.NOBODY}
-    if lines := [line for line in read_opt_outs(root).lines if line not in absent and not line.is_header]:
-        raise not_enforceable(lines)

@@ -11,8 +11,9 @@ import numpy as np
 import pytest
 from PIL import Image
 from tests.unit.imaging.datasets.repeated_scans import picture_of, twins, write_pictures
-from tests.unit.node.trainer.own_programs import bundle_lists, federation_at, open_bundle
+from tests.unit.node.trainer.own_programs import bundle_lists, federation_at, job_at, open_bundle
 
+from fedward.client import _Alone
 from fedward_imaging.programs.declarations import read_declarations
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery
@@ -383,6 +384,28 @@ def test_further_numbers_in_an_opt_out_line_hold_their_patients_back_from_a_prog
 
     used = {file.stem for file in (*split.training, *split.validation, *split.test)}
     assert used == set(NAMES) - {NAMES[0], NAMES[4]}
+
+
+@pytest.mark.parametrize(
+    ("line", "way", "stops"),
+    [
+        ("P501", None, True),
+        ("P-501", None, True),
+        ("P999", None, False),
+        ("patient", None, False),
+        ("P501", "cases", False),
+        ("P501", "paths", False),
+    ],
+)
+def test_a_script_that_opens_its_files_by_itself_stops_if_one_of_their_patients_has_opted_out(data, line, way, stops):
+    (data / "opt-out.txt").write_text(line)
+    federation = _Alone(job_at(data, {"train.py": ""}, test_fraction=None), {"w": np.zeros(1, np.float32)}, 0, 0, 0)
+    if way == "cases":
+        federation.cases()
+    if way == "paths":
+        federation.split(files(data), NAMES)
+    with pytest.raises(RefusedError, match="line 1: the opt-out cannot be enforced") if stops else nullcontext():
+        assert next(iter(federation)).round == 1
 
 
 def test_an_unknown_format_stops_the_site_only_if_a_table_names_the_patient(tmp_path):
