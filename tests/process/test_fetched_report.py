@@ -24,6 +24,8 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.main import app
 from fedward_cli.records import METRICS, Result, read_result, read_rounds
+from fedward_cli.report.content import Report
+from fedward_cli.runs import Run
 from fedward_cli.terminal.summary import scores
 from fedward_cli.tracking.__main__ import collect
 
@@ -194,7 +196,7 @@ def test_the_commands_show_the_plan_and_the_scores_of_a_clusters_job(ran, tmp_pa
     shown = yaml.safe_load(fedward("plan"))
     assert (shown["plan"]["rounds"]["count"], shown["choices"]) == (3, choices)
     assert fedward("watch").endswith("fedward report toy -n research\n")
-    assert fedward("report").startswith("\n".join(scores(ran[1], ran[0])))
+    assert fedward("report").startswith("\n".join(scores(Report.of(Run.open(ran[0])))))
 
 
 def test_an_interrupted_stream_is_retried(ran: tuple[Path, Result], tmp_path: Path) -> None:

@@ -194,6 +194,8 @@ def test_a_column_gives_each_case_its_patients_value_unless_the_hospital_withhol
     with pytest.raises(RefusedError, match="no table"):
         federation.column("weight")
     declare(root, targets=["diagnosis"])
+    federation = federation_at(root, **UNLABELLED)
+    federation.cases()
     with pytest.raises(RefusedError, match='under "targets"'):
         federation.column("age")
 

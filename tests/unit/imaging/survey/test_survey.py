@@ -88,12 +88,18 @@ def test_no_count_reveals_the_one_patient_without_a_label_or_with_two_pieces(tmp
 
 
 def test_no_scan_stays_in_memory(tmp_path):
-    mask = liver().repeat(4, axis=0).repeat(4, axis=2)
-    peaks = []
-    for count in (2, 12):
-        site(tmp_path, [f"case_{number}" for number in range(count)], mask)
-        peaks.append(peak_memory(lambda: survey(tmp_path)))
-    assert peaks[1] < 1.3 * peaks[0]
+    mask = liver().repeat(8, axis=0).repeat(8, axis=2)
+    scan_bytes = 4 * mask.size
+
+    def peak(count):
+        names = [f"case_{number}" for number in range(count)]
+        # Each run gets its own folder, because a repeated survey reads no scan.
+        folders = [site(tmp_path / f"{count}{run}", names, mask) for run in "ab"]
+        return peak_memory(lambda: survey(folders.pop()))
+
+    few, many = peak(2), peak(7)
+    assert few > scan_bytes
+    assert many < few + scan_bytes
 
 
 @pytest.mark.parametrize("axis", [0, 1, 2])
