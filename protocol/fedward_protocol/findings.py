@@ -203,6 +203,9 @@ class Finding(Record):
     shown_in: str = Field(default="", exclude_if=lambda value: not value)
     """The table, or the code of another finding, that pages and terminal show instead of this finding."""
 
+    # Otherwise `"word" in finding` would search pydantic's pairs of fields, and always be false.
+    __contains__ = None
+
     @property
     def needs_action(self) -> bool:
         return self.severity != "note"

@@ -465,6 +465,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
                 statement=verdict.statement,
                 remedy=verdict.remedy,
                 is_compared=verdict.is_compared,
+                is_of_sample=verdict.is_of_sample,
             )
         )
     if conduct := state.conducts.get(name):

@@ -50,7 +50,7 @@ def test_a_segmentation_validates_an_earlier_model_again(tmp_path):
     options = ("--rounds=3", "--set=training.localSteps=4", "--set=evaluation.direction=minimize")
     result, curve = run_with_samples(tmp_path, "dice", *options)
     assert result.model.round == min(curve, key=curve.get) < 3
-    assert "Only a sample of the cases was checked" in result.sites[0].label_check.detail
+    assert result.sites[0].label_check.is_of_sample
 
 
 @pytest.mark.usefixtures("classification_server")

@@ -126,7 +126,9 @@ def configure_job(
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     if out:
         _fetch_weights(job.job, explicit, say)
-    recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
+    recorded = tuple(
+        Choice(field=each.field, value=each.value, reason=each.reason, warning=each.warning) for each in choices
+    )
     chosen = Configuration(given=given, spec=_planned_fields(explicit), choices=recorded)
     completed = _completed(job, chosen, found)
     return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)

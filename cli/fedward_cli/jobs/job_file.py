@@ -17,7 +17,7 @@ from fedward_cli.records import Configuration
 from fedward_operator.api import FederatedSite, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.api.policy import explain_missing_choice
-from fedward_operator.hub.cautions import cautions, other_method
+from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.defaults import assumed_direction
 from fedward_operator.hub.masking import Trainers, Unmasked, why_unmasked
 from fedward_operator.hub.planning import (
@@ -191,8 +191,8 @@ class JobFile:
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()
         if self.configuration:
-            of_spec += other_method(each.reason for each in self.configuration.choices)
-        return [*of_spec, *cautions(self.given, plan, self.earlier, sites)]
+            of_spec += [each.warning for each in self.configuration.choices if each.warning]
+        return [*of_spec, *cautions(self.given, plan, self.earlier, sites, has_run=has_run)]
 
     @property
     def min_cases(self) -> dict[str, int]:

@@ -115,7 +115,7 @@ def _document(job: JobFile) -> dict[str, Any]:
     if job.configuration:
         unused = unused_fields(plan)
         choices = (each for each in job.configuration.choices if each.field not in unused)
-        document["choices"] = [each.model_dump(mode="json") for each in choices]
+        document["choices"] = [each.model_dump(mode="json", exclude={"warning"}) for each in choices]
     return document
 
 

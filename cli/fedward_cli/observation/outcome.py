@@ -12,7 +12,6 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any, Literal
 
-from fedward_autoconfig.segmentation.private_segmentation import unscored_warning
 from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.folders.fold_tests import write_fold_tests
 from fedward_cli.folders.grid_channel import write_grid_channel
@@ -156,7 +155,6 @@ def result_of(
         untested = [site for site in untested_sites(plan, evaluations) if site in unfitted]
         unmeasured += [missing_test(plan, [site], site) for site in untested]
         unmeasured += map(not_evaluated, missing_subgroups(plan, subgroups))
-    forecasts = set(map(str, unscored_warning(plan)))  # by now it is known whether there is a score
     return Result(
         state=ending.state,
         name=plan.job.name,
@@ -222,7 +220,7 @@ def result_of(
         problems=(
             *_wrong_direction(plan),
             *missing,
-            *(each for each in ending.problems if each.detail not in forecasts),
+            *ending.problems,
             *_unusual_updates(status),
             *unchanged.of_federation(history.closed),
             *unchanged.of_delivery(status, plan.evaluation.metric, is_exact_head=has_exact_head(plan), advice=advice),
@@ -316,6 +314,7 @@ def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending, is_fitte
             statement=reported.statement,
             remedy=reported.remedy,
             is_compared=reported.is_compared,
+            is_of_sample=reported.is_of_sample,
         )
     if ending.state == "Completed" and plan.model.is_built_in and not plan.only_tests:
         verdict = not_reported(plan) if is_fitted else NOT_JUDGED

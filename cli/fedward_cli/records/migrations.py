@@ -25,6 +25,8 @@ _TESTS = {
     "there is no test patient, or fewer than minCases": "empty",
 }
 """Releases before 0.13 stored `Problem.test` only in these words."""
+_SAMPLE = "Only a sample of the cases was checked"
+"""Releases before 0.13 stored `LabelVerdict.is_of_sample` only in these words."""
 
 
 def migrated_result(result: Result, out: Path) -> Result:
@@ -33,7 +35,7 @@ def migrated_result(result: Result, out: Path) -> Result:
         result = result.model_copy(update={"scores": _corrected_scores(result), "has_derived_scores": True})
     result = with_own_class_orders(_with_unmixed_scores(result), out)
     result = result.model_copy(update={"problems": tuple(map(_with_test, result.problems))})
-    sites = tuple(_with_losses(site, result.network or Network()) for site in result.sites)
+    sites = tuple(_with_losses(_with_sample(site), result.network or Network()) for site in result.sites)
     return _with_model_sites(result.model_copy(update={"sites": sites}), out)
 
 
@@ -53,6 +55,13 @@ def _with_test(problem: Problem) -> Problem:
         if words in problem.detail:
             return problem.model_copy(update={"test": test})
     return problem
+
+
+def _with_sample(site: SiteResult) -> SiteResult:
+    verdict = site.label_check
+    if verdict is None or _SAMPLE not in verdict.detail:
+        return site
+    return site.model_copy(update={"label_check": verdict.model_copy(update={"is_of_sample": True})})
 
 
 def _with_losses(site: SiteResult, network: Network) -> SiteResult:

@@ -67,6 +67,7 @@ class Choice(Record):
     field: str
     value: Any
     reason: str
+    warning: Finding | None = Field(default=None, exclude_if=lambda value: value is None)
 
 
 class Configuration(Record):

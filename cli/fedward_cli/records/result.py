@@ -66,6 +66,8 @@ class LabelVerdict(Problem):
 
     is_compared: bool = False
     """Whether the site's labels showed no fault, and were also compared with those of other sites."""
+    is_of_sample: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether only a sample of the site's cases was checked."""
 
 
 class PrivacyLoss(Record):

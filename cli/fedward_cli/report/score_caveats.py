@@ -95,7 +95,7 @@ def _checked_labels(result: Result) -> Iterator[str]:
                 if is_sound
                 else verdict.detail
             )
-            if is_sound and ONLY_A_SAMPLE in verdict.detail:
+            if is_sound and verdict.is_of_sample:
                 text += f" {ONLY_A_SAMPLE}"
             sites.setdefault(text, []).append(site.name)
     yield from (f"Label check at {', '.join(names)}: {text}" for text, names in sites.items())

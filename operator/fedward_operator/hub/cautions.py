@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from fedward_autoconfig.classification.rules import TOO_SHORT_FOR_A_HEAD
 from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import contradictions
 from fedward_autoconfig.inputs.channels import unused_channels
@@ -13,7 +12,6 @@ from fedward_autoconfig.spec.draft import Choice
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.score_noise import exact_scores_warning
-from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan
@@ -26,6 +24,8 @@ def cautions(
     plan: Plan,
     earlier: EarlierModel | None,
     sites: Iterable[Statistics] = (),
+    *,
+    has_run: bool = False,
 ) -> list[Finding]:
     """Return the warnings about a plan.
 
@@ -34,6 +34,7 @@ def cautions(
         plan: the job's resolved plan.
         earlier: the model of `model.initial`; None if there is none, or nothing is known about it.
         sites: the statistics of the sites that share them.
+        has_run: whether the job's result already shows which scores it has.
     """
     warnings = contradictions(plan, earlier) if earlier else []
     task = plan.model.built_in_task
@@ -47,6 +48,8 @@ def cautions(
     if task:
         warnings += rules_of(task).cautions(plan, known)
         warnings += short_deadline_warning(plan, known)
+        if task.has_regions and not has_run:
+            warnings += _nobody_scored(plan)
     if earlier and not given["data"].get("modalities") and (unused := unused_channels(known, plan.data.modalities)):
         warnings.append(
             doubt(
@@ -91,13 +94,13 @@ def _nobody_held_out(plan: Plan, earlier: Plan) -> Iterator[Finding]:
         )
 
 
-def other_method(reasons: Iterable[str]) -> Iterator[Finding]:
-    """Yield a warning if the `reasons` of the automatic choices show that few rounds have changed the method."""
-    if any(TOO_SHORT_FOR_A_HEAD in reason for reason in reasons):
+def _nobody_scored(plan: Plan) -> Iterator[Finding]:
+    """Yield a warning if a job holds out no patient on whom its model could be scored."""
+    if not (plan.data.validation_fraction or plan.test_sites):
         yield doubt(
-            f"a classifier that begins with fewer than {FIRST_STEP} rounds is fine-tuned, even if you add rounds "
-            "later, whereas a longer job trains only a linear head",
-            f"to try that method, start a new run with at least {FIRST_STEP} rounds",
+            "the job may end without any score, because it trains on all patients except those that a dataset itself "
+            "holds out",
+            "add test patients with data.testFraction (--test-fraction) or evaluation.externalSites",
         )
 
 

@@ -50,13 +50,18 @@ from fedward_protocol.classifier import (
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.dinov2_sizes import COLOURS
+from fedward_protocol.findings import doubt
 from fedward_protocol.networks.row import WholeBackbone
 from fedward_protocol.networks.table import DEFAULT_CLASSIFIER
 from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tasks import CLASSIFICATION
 
-TOO_SHORT_FOR_A_HEAD = f"a linear head would learn nothing before round {FIRST_STEP}, so the last blocks are fine-tuned"
+_TOO_SHORT_FOR_A_HEAD = doubt(
+    f"a classifier that begins with fewer than {FIRST_STEP} rounds is fine-tuned, even if you add rounds later, "
+    "whereas a longer job trains only a linear head",
+    f"to try that method, start a new run with at least {FIRST_STEP} rounds",
+)
 """The reason by which stored choices are known to have changed the method for the sake of a short run."""
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
@@ -238,6 +243,7 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
     draft.choose("model.network.name", DEFAULT_CLASSIFIER.name, reason)
     weights = DEFAULT_CLASSIFIER.required_weights
     draft.choose("model.network.pretrained", weights.name, weights.credit())
+    warning = None
     if draft.is_private:
         blocks, reason = (
             0,
@@ -247,7 +253,9 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
             ),
         )
     elif draft.is_quick and 0 < (draft.get("rounds.count") or 0) < FIRST_STEP and not draft.get("training.penalties"):
-        blocks, reason = _TRAINED_BLOCKS, TOO_SHORT_FOR_A_HEAD
+        blocks = _TRAINED_BLOCKS
+        reason = f"a linear head would learn nothing before round {FIRST_STEP}, so the last blocks are fine-tuned"
+        warning = _TOO_SHORT_FOR_A_HEAD
     elif draft.is_quick or draft.get("training.penalties"):
         blocks, reason = (
             0,
@@ -256,6 +264,8 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
     else:
         blocks, reason = _TRAINED_BLOCKS, "the last blocks are fine-tuned, and the others stay frozen"
     draft.choose("model.network.args.trained_blocks", blocks, reason)
+    if warning:
+        draft.warn("model.network.args.trained_blocks", warning)
     if pool.dimensions == 3:
         coarsest = max(range(3), key=lambda axis: (pool.spacing[axis], axis))
         axis = coarsest if pool.spacing[coarsest] > 1.5 * pool.spacing[2] else 2

@@ -6,7 +6,7 @@ The schedule follows from public numbers only: the budget, and the numbers of pa
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from statistics import fmean
 
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
@@ -18,9 +18,7 @@ from fedward_autoconfig.training.private_sums import choose_secure_sum, noise_of
 from fedward_autoconfig.training.score_noise import choose_score_noise
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.dinov2_sizes import COLOURS, WIDTH
-from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.networks.table import DEFAULT_PROBE
-from fedward_protocol.plan import Plan
 from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
 from fedward_protocol.privacy.utility import MOST_NOISE
 from fedward_protocol.probe import FIELDS_OF_STEPS
@@ -94,16 +92,6 @@ def configure_probe(draft: Draft, pool: CombinedStatistics, channels: int, outpu
         rounds,
         "only at the end, because one evaluation takes longer than all training steps together",
     )
-
-
-def unscored_warning(plan: Plan) -> Iterator[Finding]:
-    """Yield a warning if a job holds out no patient on whom its model could be scored."""
-    if not (plan.data.validation_fraction or plan.test_sites):
-        yield doubt(
-            "the job may end without any score, because it trains on all patients except those that a dataset itself "
-            "holds out",
-            "add test patients with data.testFraction (--test-fraction) or evaluation.externalSites",
-        )
 
 
 def _is_noisy(draft: Draft, samples: list[int]) -> bool:

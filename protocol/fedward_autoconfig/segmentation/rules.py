@@ -11,7 +11,7 @@ from fedward_autoconfig.segmentation.geometry import choose_geometry, follow_pic
 from fedward_autoconfig.segmentation.growth import add_new_labels, growth_cautions, keep_common_outputs
 from fedward_autoconfig.segmentation.large_studies import short_training_warning
 from fedward_autoconfig.segmentation.postprocessing import choose_postprocessing
-from fedward_autoconfig.segmentation.private_segmentation import configure_probe, unscored_warning
+from fedward_autoconfig.segmentation.private_segmentation import configure_probe
 from fedward_autoconfig.segmentation.recipes import select_recipe
 from fedward_autoconfig.segmentation.regions import choose_regions, declares_labels, is_like_brats
 from fedward_autoconfig.segmentation.resolution import ceiling_warning, state_ceilings
@@ -106,15 +106,14 @@ def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[F
     """Yield warnings about a segmentation plan.
 
     They concern a resolution that is too coarse for a label, labels that differ from those of `model.initial`,
-    settings with which the noise of the sparse-vector filter would prevent learning, a job without scores, and a
-    training that is too short for its data.
+    settings with which the noise of the sparse-vector filter would prevent learning, and a training that is too short
+    for its data.
     """
     if too_coarse := ceiling_warning(plan, sites):
         yield too_coarse
     yield from growth_cautions(plan, sites)
     yield from small_clip_warning(plan)
     yield from untuned_warning(plan)
-    yield from unscored_warning(plan)
     yield from short_training_warning(plan, sites)
 
 

@@ -14,6 +14,7 @@ from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities,
 from fedward_autoconfig.spec.fields import check_field, keys_of, read_field
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.findings import Finding
 from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.networks.table import network_named
 from fedward_protocol.plan.data import USUAL_VALIDATION_FRACTION
@@ -35,11 +36,13 @@ class Choice:
         field: The setting's path below `spec`, such as "training.patch".
         value: The chosen value, in the types of JSON.
         reason: Why the rule chose this value.
+        warning: What the user may not expect of this value.
     """
 
     field: str
     value: Any
     reason: str
+    warning: Finding | None = None
 
     @property
     def loss(self) -> str:
@@ -199,6 +202,11 @@ class Draft:
         self.choices = [
             replace(each, reason=f"{each.reason}; {text}") if each.field == field else each for each in self.choices
         ]
+
+    def warn(self, field: str, warning: Finding) -> None:
+        """Attach a warning to a field's chosen value. This does nothing if no rule chose the value."""
+        check_field(field)
+        self.choices = [replace(each, warning=warning) if each.field == field else each for each in self.choices]
 
     def note_loss(self, field: str, lost: str, cause: str) -> None:
         """End the reason for a chosen value with a part of its recipe that the job cannot have, and the cause."""

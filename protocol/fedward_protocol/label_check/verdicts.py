@@ -82,6 +82,8 @@ class LabelJudgement:
     remedy: str = ""
     is_compared: bool = False
     """Whether a site in whose labels no fault was found could also be compared with other sites."""
+    is_of_sample: bool = False
+    """Whether the site will never check more than a sample of its cases."""
 
     @property
     def message(self) -> str:
@@ -198,7 +200,7 @@ def _with_coverage(verdict: LabelJudgement, checked: Evidence, plan: Plan) -> La
     """Return a verdict that also says if the site will never check more than a sample of its cases."""
     if checked.is_complete or not plan.evaluation.label_check_cases:
         return verdict
-    return replace(verdict, statement=f"{verdict.statement} {ONLY_A_SAMPLE}")
+    return replace(verdict, statement=f"{verdict.statement} {ONLY_A_SAMPLE}", is_of_sample=True)
 
 
 def _with_earlier_cause(verdict: LabelJudgement, before: LabelJudgement | None) -> LabelJudgement:

@@ -634,6 +634,7 @@ class LabelVerdict(_message.Message):
     STATEMENT_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     IS_COMPARED_FIELD_NUMBER: _builtins.int
+    IS_OF_SAMPLE_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     message: _builtins.str
     """the statement, followed by the remedy"""
@@ -641,6 +642,8 @@ class LabelVerdict(_message.Message):
     remedy: _builtins.str
     is_compared: _builtins.bool
     """labels without a fault were also compared with those of other sites"""
+    is_of_sample: _builtins.bool
+    """the site will never check more than a sample of its cases"""
     def __init__(
         self,
         *,
@@ -649,10 +652,11 @@ class LabelVerdict(_message.Message):
         statement: _builtins.str = ...,
         remedy: _builtins.str = ...,
         is_compared: _builtins.bool = ...,
+        is_of_sample: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_compared", b"is_compared", "message", b"message", "reason", b"reason", "remedy", b"remedy", "statement", b"statement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_compared", b"is_compared", "is_of_sample", b"is_of_sample", "message", b"message", "reason", b"reason", "remedy", b"remedy", "statement", b"statement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -160,7 +160,7 @@ def test_a_sample_that_is_a_sites_only_check_is_compared_with_whole_sites_and_na
     plan = make_plan().model_copy(update={"evaluation": Evaluation(label_check_cases=8)})
     verdicts = judge({"small": site(is_complete=True), "large": site(0.3)}, plan)
     assert verdicts["large"].code == "DisagreementUnexplained"
-    assert ["Only a sample" in each.statement for each in verdicts.values()] == [False, True]
+    assert [each.is_of_sample for each in verdicts.values()] == [False, True]
 
 
 @pytest.mark.parametrize(

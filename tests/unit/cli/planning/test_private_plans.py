@@ -142,7 +142,8 @@ def test_a_local_job_that_replaces_a_false_start_gets_the_budget_that_was_reserv
 @pytest.mark.parametrize("is_local", [True, False])
 def test_a_completed_job_without_scores_says_once_that_it_cannot_judge_its_model(tmp_path, is_local):
     job, now = configured(write_nnunet(tmp_path / "north")), datetime.now(UTC)
-    warnings = tuple(Problem.of(each) for each in job.cautions() if is_local)
+    assert any("may end without any score" in each.message for each in job.cautions())
+    warnings = tuple(Problem.of(each) for each in job.cautions(has_run=True) if is_local)
     result = result_of(Attempt(job.plan(), 1), History(tmp_path), now, Ending("Completed", now, problems=warnings))
 
     (found,) = (each for each in result.problems if "no held-out patient was scored" in each.detail)

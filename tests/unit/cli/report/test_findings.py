@@ -13,6 +13,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.local.insight import wrong_labels_learnt
 from fedward_cli.local.outdated import outdated_sites, reading_data
 from fedward_cli.records import (
+    RESULT,
     WARNINGS,
     LabelVerdict,
     Mean,
@@ -27,6 +28,7 @@ from fedward_cli.records import (
 from fedward_cli.records.rounds import UpdateMeasure
 from fedward_cli.report.comparison import RunComparison
 from fedward_cli.report.content import Report
+from fedward_cli.report.score_caveats import limits
 from fedward_cli.runs import Run
 from fedward_cli.terminal.notebook import as_html
 from fedward_cli.terminal.summary import problems
@@ -321,3 +323,12 @@ def test_a_printed_warning_does_not_stand_for_another_with_its_code(tmp_path):
 
     assert "Report both." in shown
     assert "1 earlier warning" in reminder
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_the_report_says_if_sound_labels_were_only_a_sample(tmp_path, is_old):
+    detail = "No error. Only a sample of the cases was checked (evaluation.labelCheckCases)." if is_old else "No error."
+    verdict = LabelVerdict(reason="NoCommonFault", detail=detail, is_compared=True, is_of_sample=not is_old)
+    write_record(tmp_path / RESULT, runs.result(sites=runs.site_results(("north",), 6, label_check=verdict)))
+
+    assert any("labelCheckCases" in sentence for sentence in limits([], read_result(tmp_path)))
