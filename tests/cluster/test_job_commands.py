@@ -139,10 +139,10 @@ def test_a_researcher_sees_the_problems_of_a_job(hub_of):
 def test_a_watch_ends_with_the_job_and_exits_with_its_outcome(hub_of):
     hub_of.make("brain", TRAINS)
     with hub_of.watching("brain") as watching:
-        assert "brain: Training, round 7/30, 2 of 3 sites, dice 0.681" in watching.stdout.readline()
+        assert "brain: Training, round 7/30, 2 of 3 sites, mixed dice 0.681" in watching.stdout.readline()
         assert "site west: Refused (ImageNotAllowed" in watching.stdout.readline()
         hub_of.set_status("brain", {**TRAINS, "round": 8, "progress": "8/30", "metrics": {"dice": 0.7}})
-        assert "brain: Training, round 8/30, 2 of 3 sites, dice 0.700" in watching.stdout.readline()
+        assert "brain: Training, round 8/30, 2 of 3 sites, mixed dice 0.700" in watching.stdout.readline()
         hub_of.set_status("brain", ended("Failed", "QuorumLost"))
         output, errors = watching.communicate()
     assert "brain: Failed" in output

@@ -15,6 +15,7 @@ from fedward_operator.diagnosis import printable
 from fedward_operator.manifests import Manifest
 from fedward_operator.reasons import GPU_NEEDED, SETTINGS_DOUBTFUL, WARNINGS_FOUND
 from fedward_protocol.findings import SENTENCES
+from fedward_protocol.scores.presence import may_be_mixed
 
 POLL_S = 2.0
 
@@ -67,6 +68,8 @@ def of_job(job: Manifest) -> Progress:
     spec, status = job["spec"], status_of_job(job)
     current = status.get("conditions") or ()
     metric, label = shown_overall((spec.get("evaluation") or {}).get("metric", ""), status.get("metrics") or {})
+    model = spec.get("model") or {}
+    is_built_in = not (model.get("script") or model.get("bundle"))
     reasons = (("Failed", "True"), ("Admitted", "False"), ("Running", "True"), ("Running", "False"))
     message = next(
         (
@@ -85,6 +88,7 @@ def of_job(job: Manifest) -> Progress:
         rounds=status.get("rounds") or (spec.get("rounds") or {}).get("count", 0),
         metric=metric,
         label=label,
+        is_mixed=is_built_in and may_be_mixed(metric, status.get("metrics") or {}),
         value=(status.get("metrics") or {}).get(metric),
         evaluated_round=status.get("evaluatedRound"),
         trains_alone=bool((spec.get("evaluation") or {}).get("trainAlone")),

@@ -12,6 +12,7 @@ from fedward_cli.observation.progress import Progress, SiteProgress
 from fedward_cli.records import RESULT, read_result, read_rounds, shown_metric
 from fedward_cli.records.rounds import pooled_aucs
 from fedward_cli.report.data import curves, mean_curve
+from fedward_cli.report.wording import curve_metric
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 _POLL_S = 1.0
@@ -45,6 +46,7 @@ def read_progress(out: Path) -> Progress:
         metric=metric,
         label=name_of_mean(metric) if len(by_site) > 1 and not pooled else metric,
         value=_last(pooled or mean_curve(by_site)),
+        is_mixed=curve_metric(metric, result) != metric,
         sites=tuple(sites),
         outcome=None if state == "Running" else state,
         namespace=result.namespace,

@@ -9,6 +9,7 @@ from typing import Literal
 
 from fedward_cli.records.metrics import shown_overall
 from fedward_protocol.plan import Plan
+from fedward_protocol.scores.presence import may_be_mixed
 from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -58,6 +59,7 @@ class Progress:
         trains_alone: Whether each site repeats the rounds alone, while the job is in the state Evaluating.
         announcements: The (code, line) of what a view shows once, such as the expected duration.
         expected_end: When the hub expects the job to end; set only at a hospital.
+        is_mixed: Whether a segmentation's false positives may count in the values, which then rank no sites.
         is_at_site: Whether this is a hospital's view, which has no scores and no other sites.
     """
 
@@ -77,7 +79,18 @@ class Progress:
     is_sample: bool = False
     announcements: tuple[tuple[str, str], ...] = ()
     expected_end: datetime | None = None
+    is_mixed: bool = False
     is_at_site: bool = False
+
+    @property
+    def site_title(self) -> str:
+        """The display name of the sites' values."""
+        return f"mixed {self.metric}" if self.is_mixed else self.metric
+
+    @property
+    def title(self) -> str:
+        """The display name of `value`."""
+        return self.label if self.label and not self.is_mixed else self.site_title
 
     @property
     def is_comparing(self) -> bool:
@@ -104,6 +117,7 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
         evaluated_round=_evaluated_round(status),
         trains_alone=bool(plan.evaluation.train_alone),
         is_sample=status.is_sample,
+        is_mixed=plan.model.is_built_in and may_be_mixed(metric, status.metrics),
         sites=tuple(
             SiteProgress(
                 site.name,

@@ -207,7 +207,7 @@ class LiveTable(View):
         done = progress.rounds if "Completed" in (progress.outcome, progress.state) else max(0, progress.round - 1)
         summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
         self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
-        table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
+        table = Table("site", "state", progress.site_title, "", box=None, padding=(0, 2, 0, 0))
         table.show_header = not progress.is_at_site
         curve = self._latest_scores(progress)
         shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES - len(curve))
@@ -236,7 +236,7 @@ class LiveTable(View):
         if len(self._curve) < 2:
             return []
         latest = dict(sorted(self._curve.items())[-ROUNDS_IN_A_ROW:])
-        lines = curve_lines(progress.label or progress.metric, progress.metric, latest)
+        lines = curve_lines(progress.title, progress.metric, latest)
         return [Text(line, no_wrap=True) for line in lines]
 
 
@@ -268,7 +268,7 @@ def _summary(progress: Progress, seconds_left: float | None) -> str:
         f"{progress.name}: {progress.state}",
         f"round {progress.round}/{progress.rounds}" if progress.rounds and progress.round else "",
         f"{there} of {len(progress.sites)} sites" if progress.sites and counts_sites else "",
-        f"{progress.label or progress.metric} {score}" if score else "",
+        f"{progress.title} {score}" if score else "",
         _time_left(progress, seconds_left),
         "each site now trains alone for comparison" if progress.is_comparing else "",
         "" if is_healthy or repeats_round else progress.message,

@@ -99,13 +99,13 @@ def test_a_line_is_written_for_each_round_and_each_problem():
         view.show(of_job(each))
 
     assert [line.split(" ", 1)[1] for line in lines] == [
-        "brain: Training, round 7/30, 2 of 2 sites, dice 0.680",
+        "brain: Training, round 7/30, 2 of 2 sites, mixed dice 0.680",
         "site north: Lost",
         "site south: Lost (SiteLost no heartbeat)",
-        "brain: Training, round 8/30, 2 of 2 sites, dice 0.680",
+        "brain: Training, round 8/30, 2 of 2 sites, mixed dice 0.680",
         "site north: Training",
         "site south: Submitted",
-        "brain: Completed, round 30/30, dice 0.680, round 7 of 30",
+        "brain: Completed, round 30/30, mixed dice 0.680, round 7 of 30",
     ]
 
 
@@ -260,3 +260,24 @@ def test_a_site_that_begins_to_train_gets_one_line():
     for state in (("Starting",), ("Training", "Training"), ("Training",)):
         view.show(of_job(job(sites=[site("north", *state)])))
     assert [line.split(" ", 1)[1] for line in lines[1:]] == ["site north: Starting", "site north: Training"]
+
+
+@pytest.mark.parametrize(
+    ("metrics", "model", "title"),
+    [
+        ({"dice": 0.4, "dice_present": 0.9, "false_alarms": 0.5}, {}, "mixed dice"),
+        ({"dice": 0.9, "dice_present": 0.9}, {}, "dice"),
+        ({"dice": 0.4}, {"script": {"entrypoint": "train.py"}}, "dice"),
+    ],
+)
+def test_a_dice_that_counts_false_positives_is_called_mixed(metrics, model, title):
+    running = job(metrics=metrics)
+    running["spec"]["model"] = model
+    console = Console(file=io.StringIO(), width=120)
+    view = LiveTable(console)
+
+    view.show(of_job(running))
+    view.close()
+
+    assert f"sites, {title} 0." in console.file.getvalue()
+    assert re.search(rf"state +{title} ", console.file.getvalue())
