@@ -16,9 +16,10 @@ from fedward_cli.folders.grid_channel import read_grid_channel
 from fedward_cli.folders.migrations import read_earlier_bundle, recover_size_range
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
-from fedward_cli.records import Record, parse
+from fedward_cli.records import Record, parse, read_result
 from fedward_imaging.training.description import DESCRIPTION, Description
 from fedward_protocol.classifier import SOLVER
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.datasets.image_sizes import SizeRange
 from fedward_protocol.kept_models import MODEL, RECEIPT
@@ -181,6 +182,16 @@ def lineage_of(weights: Path) -> tuple[Ancestor, ...]:
         if earlier is None or earlier.plan.ancestors:  # otherwise only the link in its folder can show them
             break
     return lineage
+
+
+def ordered_targets_of(weights: Path) -> set[str]:
+    """Return the targets of a classifier whose classes a user has listed, as far as its run has recorded that."""
+    run = run_of(weights)
+    try:
+        rule = read_result(run.out).decision_rule if run else None
+    except (OSError, InputError):
+        return set()
+    return {class_name(target.name) for target in rule.targets if target.is_order_given} if rule else set()
 
 
 def has_cohorts(weights: Path) -> bool:

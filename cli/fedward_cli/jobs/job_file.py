@@ -14,6 +14,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.records import Configuration
+from fedward_cli.records.class_orders import listed_targets
 from fedward_operator.api import FederatedSite, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.api.policy import explain_missing_choice
@@ -72,6 +73,7 @@ class JobFile:
         omits_declared_test: Whether the folder `test` of its folder of sites is left out.
         has_own_folders: Whether the sites are folders that the user has named, and no hospitals with policies.
         masks: What each site scores, if the job evaluates a folder of masks.
+        unordered_targets: The targets whose classes were copied into the spec, in an order that no user has chosen.
     """
 
     path: Path
@@ -94,6 +96,7 @@ class JobFile:
     omits_declared_test: bool = False
     has_own_folders: bool = False
     masks: Mapping[str, ScoredMasks] = field(default_factory=dict)
+    unordered_targets: frozenset[str] = frozenset()
 
     @property
     def needs_hub(self) -> bool:
@@ -174,6 +177,11 @@ class JobFile:
     def given(self) -> dict[str, Any]:
         """The fields of the spec that the user has set, without those that `model.auto` has chosen."""
         return self.configuration.given if self.configuration else given_fields(self.job.spec)
+
+    @property
+    def ordered_targets(self) -> set[str]:
+        """The targets whose classes a user has listed, here or for `model.initial`, which names the positive one."""
+        return listed_targets(self.given) - self.unordered_targets
 
     def cautions(self, plan: Plan | None = None, *, has_run: bool = False) -> list[Finding]:
         """Return the warnings about doubtful settings in `plan`, which defaults to this job's plan.

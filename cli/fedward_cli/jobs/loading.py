@@ -33,6 +33,7 @@ from fedward_operator.hub.planning import (
     show_path,
     without_automatic_test,
 )
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.parsing import yaml_text
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.plan.model import BATCH_NORMS
@@ -84,7 +85,12 @@ def changed_job(job: JobFile, overrides: Sequence[Override | str], folders: Mapp
     """
     changed = _load(job.path, deepcopy(list(job.documents)), overrides, folders)
     has_own_folders = job.has_own_folders or changed.has_own_folders
-    return replace(changed, omits_declared_test=job.omits_declared_test, has_own_folders=has_own_folders)
+    return replace(
+        changed,
+        omits_declared_test=job.omits_declared_test,
+        has_own_folders=has_own_folders,
+        unordered_targets=job.unordered_targets | changed.unordered_targets,
+    )
 
 
 def _load(
@@ -147,7 +153,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
     if (weights := loaded.weights) is None:
         return loaded
     from fedward_cli.folders.model_history import sites_that_trained
-    from fedward_cli.folders.trained_model import earlier_model, has_cohorts, lineage_of
+    from fedward_cli.folders.trained_model import earlier_model, has_cohorts, lineage_of, ordered_targets_of
 
     loaded = replace(loaded, ancestors=lineage_of(weights), has_earlier_cohorts=has_cohorts(weights))
     earlier = earlier_model(weights) if loaded.job.spec.built_in_task else None
@@ -157,6 +163,9 @@ def _inheriting(loaded: JobFile) -> JobFile:
     loaded = _without_automatic_test(loaded, earlier)
     if earlier is None:
         return loaded
+    copied = {class_name(target.name) for target in earlier.plan.data.targets or ()} - loaded.ordered_targets
+    if copied:
+        loaded = replace(loaded, unordered_targets=frozenset(copied - ordered_targets_of(weights)))
     try:
         if loaded.job.spec.model.auto:
             with_classes = with_classes_of(loaded.job, earlier.plan)

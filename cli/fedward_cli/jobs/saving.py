@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.findings import in_full
@@ -16,6 +17,7 @@ from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.jobs.portability import IMAGE_GUIDE
 from fedward_operator.api.policy import Privacy
 from fedward_operator.hub.planning import given_fields
+from fedward_protocol.datasets.classes import class_name
 
 _MAX_ANNOTATION_BYTES = 200_000
 """The JSON size above which a job needs server-side apply.
@@ -49,10 +51,11 @@ def save_job(job: JobFile, file: Path) -> str:
     """Write a job and its code to `file` as a Kubernetes manifest, and return a text with the commands to run next.
 
     Raises:
-        InputError: no hub could run the job.
+        InputError: no hub could run the job, or the file would choose a positive class by the alphabet.
     """
     if job.policies and (job.code or not job.job.spec.model.config_map):
         job.check_substitutes(job.plan())
+    _check_positive_classes(job)
     job = _with_initial_targets(job)
     try:
         file.write_text(job.manifest(), encoding="utf-8")
@@ -69,6 +72,19 @@ def save_job(job: JobFile, file: Path) -> str:
         options += " --server-side"
     steps = f"wrote {file}. Next:\n  fedward run {name} {folders}\n  kubectl apply{options} -f {name}"
     return "\n".join((steps, *_conditions(job)))
+
+
+def _check_positive_classes(job: JobFile) -> None:
+    """Refuse to list two classes in an order that nobody has chosen, because a file's second class is positive."""
+    for target in job.job.spec.data.targets or ():
+        classes = target.classes or ()
+        is_open = len(classes) == 2 and is_only_alphabetical(*classes)
+        if is_open and class_name(target.name) not in job.ordered_targets:
+            first, second = classes
+            raise InputError(
+                f"--save: the file must say whether {first} or {second} is the positive class of {target.name}; "
+                f"name that one last, as in --target {shlex.quote(f'{target.name}={first},{second}')}"
+            )
 
 
 def _with_initial_targets(job: JobFile) -> JobFile:

@@ -48,7 +48,7 @@ from fedward_cli.records import (
     read_closed,
     read_result,
 )
-from fedward_cli.records.class_orders import with_own_class_orders
+from fedward_cli.records.class_orders import with_given_orders
 from fedward_cli.report import write_report
 from fedward_cli.report.findings import write_result
 from fedward_cli.report.wording import plural
@@ -499,9 +499,8 @@ class LocalRun:
         elif self.testing is not None:
             return result  # the stored result stays, because the model is complete whatever becomes of the test
         local_facts = {"synthetic": self.is_synthetic, "devices": self.devices}
-        return write_result(
-            self.folder.out, with_own_class_orders(result.model_copy(update=local_facts), self.folder.out)
-        )
+        result = with_given_orders(result, self.job.ordered_targets)
+        return write_result(self.folder.out, result.model_copy(update=local_facts))
 
 
 async def _cancel_when(stop: threading.Event, working: asyncio.Future[Result]) -> None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
+from typing import Any
 
 from fedward_cli.records.preparation import read_configuration
 from fedward_cli.records.result import Result
@@ -11,15 +12,19 @@ from fedward_protocol.datasets.classes import class_name
 
 
 def with_own_class_orders(result: Result, out: Path) -> Result:
-    """Mark the targets whose classes the local run in `out` has listed. Only an automatic job can leave them out."""
-    if result.decision_rule is None or result.fetched:
+    """Mark the targets whose classes the local run in `out` has listed, if its result does not record that."""
+    rule = result.decision_rule
+    if rule is None or result.fetched or any(target.is_order_given is not None for target in rule.targets):
         return result
+    if result.only_tests or (result.network and result.network.has_initial_weights):
+        return result  # the classes may be those of the earlier model
     configuration = read_configuration(out)
-    if configuration is None:
-        # An evaluation takes its classes from the model.
-        return result if result.only_tests else with_given_orders(result)
-    targets = configuration.given.get("data", {}).get("targets", ())
-    return with_given_orders(result, {class_name(target["name"]) for target in targets if target.get("classes")})
+    return with_given_orders(result, listed_targets(configuration.given) if configuration else None)
+
+
+def listed_targets(spec: Mapping[str, Any]) -> set[str]:
+    """Return the targets for which a job's spec lists the classes."""
+    return {class_name(target["name"]) for target in spec.get("data", {}).get("targets", ()) if target.get("classes")}
 
 
 def with_given_orders(result: Result, names: Collection[str] | None = None) -> Result:
@@ -28,9 +33,7 @@ def with_given_orders(result: Result, names: Collection[str] | None = None) -> R
     if rule is None or result.task is None:
         return result
     targets = tuple(
-        target.model_copy(update={"is_order_given": True})
-        if names is None or class_name(target.name) in names
-        else target
+        target.model_copy(update={"is_order_given": names is None or class_name(target.name) in names})
         for target in rule.targets
     )
     return result.model_copy(update={result.task.name: rule.model_copy(update={"targets": targets})})

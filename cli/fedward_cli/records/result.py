@@ -275,8 +275,8 @@ class ClassifiedTarget(Record):
     """Of more than two classes, the factor on each one's probability in the decision; None if all count the same."""
     is_threshold_share: bool = Field(False, exclude_if=lambda value: not value)
     """Whether the threshold is the positive class's share of the cases, from `data.positiveShares`."""
-    is_order_given: bool = Field(False, exclude_if=lambda value: not value)
-    """Whether the job itself is known to list the classes."""
+    is_order_given: bool | None = Field(None, exclude_if=lambda value: value is None)
+    """Whether a user has listed the classes; None if that was not recorded."""
 
     @property
     def has_positive_class(self) -> bool:
