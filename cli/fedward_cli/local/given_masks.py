@@ -167,16 +167,14 @@ class _Site:
 
 
 def _check_named_labels(masks: MaskFolder, sites: Sequence[_Site], plan: Plan) -> None:
-    if not sites:
-        return
-    try:
-        used_labels(masks.labels, plan.data)
-    except RefusedError as error:
-        wanted = sorted({label for site in sites for label in site.scored_labels})
-        raise InputError(
-            f"{masks.root / DESCRIPTION}: names the labels {listed(masks.labels)}, but the ground truth has "
-            f"{listed(wanted)}; give them the same names"
-        ) from error
+    for site in sites:
+        try:
+            used_labels(masks.labels_named_like(site.labels), plan.data)
+        except RefusedError as error:
+            raise InputError(
+                f"{masks.root / DESCRIPTION}: names the labels {listed(masks.labels)}, but the ground truth has "
+                f"{listed(sorted(site.scored_labels))}; give them the same names"
+            ) from error
 
 
 def _check_predicted_values(site: _Site, found: _Found) -> None:
@@ -242,7 +240,8 @@ def _check_one_case_each(found: Mapping[str, _Found]) -> None:
 
 def _digest(masks: MaskFolder, found: Mapping[str, _Found]) -> str:
     """Return a digest of the masks. It is part of the plan, so that changed masks never get the earlier scores."""
-    digest = hashlib.sha256(ascii({name: sorted(values) for name, values in masks.labels.items()}).encode())
+    declared = masks.root / DESCRIPTION
+    digest = hashlib.sha256(declared.read_bytes() if declared.is_file() else b"")
     for site, own in sorted(found.items()):
         for case, files in sorted(own.items()):
             for label, path in files.items():

@@ -69,9 +69,11 @@ from fedward_imaging.datasets.description import (
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import (
     COLOURS,
+    FOREGROUND,
     UNNAMED_CHANNEL,
     colour_index,
     ct_channels,
+    matched_names,
     normal_name,
     plain_channel,
     stem_of,
@@ -86,6 +88,7 @@ from fedward_imaging.datasets.snapshot import Snapshot
 __all__ = [
     "COLOURS",
     "DESCRIPTION",
+    "FOREGROUND",
     "IGNORE",
     "IMPORT_REMEDY",
     "LISTED_FORMATS",
@@ -119,6 +122,7 @@ __all__ = [
     "explain",
     "file_of_digests",
     "find_patient",
+    "matched_names",
     "may_be_private",
     "misnamed_files",
     "normal_name",

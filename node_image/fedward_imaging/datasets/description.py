@@ -12,6 +12,7 @@ from typing import Annotated, Any, get_args, get_type_hints
 from pydantic import AliasChoices, Field, SkipValidation, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
+from fedward_imaging.datasets.cases import Legend
 from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.parsing.description_fields import (
     Background,
@@ -38,6 +39,7 @@ from fedward_imaging.datasets.parsing.description_fields import (
     read_number,
     switch,
 )
+from fedward_imaging.datasets.parsing.labels import read_declared
 from fedward_imaging.datasets.parsing.path_patterns import CHANNEL, LABEL, PLACEHOLDERS, PathPattern, Values
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -150,6 +152,11 @@ class Description:
     def path(self) -> Path | None:
         """The file's path; None if the dataset declares nothing."""
         return self.folder / DESCRIPTION if self.document else None
+
+    @property
+    def legend(self) -> Legend:
+        """How the label maps are decoded, if "labels" gives colours or "any" instead of numbers."""
+        return read_declared(self.document.get("labels"))[1]
 
     @property
     def has_complete_masks(self) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
 from fedward_protocol.datasets.channels import channel_name, is_ct
@@ -14,6 +14,7 @@ from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 UNNAMED_CHANNEL = "image"
+FOREGROUND = "foreground"
 COLOURS = ("red", "green", "blue")
 
 
@@ -102,3 +103,9 @@ class CaseNames:
 def is_default_segment_name(name: str) -> bool:
     """Return whether a segment has the name that 3D Slicer or MITK gave it, such as Segment_1 or Label 2."""
     return re.fullmatch(r"(segment|label)? ?\d+", label_name(name)) is not None
+
+
+def matched_names(own: Collection[str], wanted: Collection[str], unnamed: str) -> dict[str, str]:
+    """Map the `own` name to the `wanted` one, if each has one name and exactly one of the two is `unnamed`."""
+    is_match = len(own) == len(wanted) == 1 and (unnamed in own) != (unnamed in wanted)
+    return dict(zip(own, wanted, strict=True)) if is_match else {}

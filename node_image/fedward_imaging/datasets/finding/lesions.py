@@ -10,7 +10,7 @@ from pathlib import Path
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import IGNORE, Case, Labels, LesionLabels
 from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.legend.inference import FOREGROUND
+from fedward_imaging.datasets.names import FOREGROUND
 from fedward_imaging.datasets.regions import BRATS_REGIONS
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.datasets.labels import label_name

@@ -11,13 +11,13 @@ from fedward_imaging.datasets.cases import Labels, Legend
 from fedward_imaging.datasets.checking.census import is_near, without_near
 from fedward_imaging.datasets.checking.shades import GREY, WHITES
 from fedward_imaging.datasets.legend.summaries import Summary
+from fedward_imaging.datasets.names import FOREGROUND
 from fedward_imaging.datasets.parsing.labels import colour_text, declaration
 from fedward_imaging.datasets.refusals import setting
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
-FOREGROUND = "foreground"
 """The label of masks with one value, unless dataset.json names it."""
 
 _ONE_LABEL: Labels = {FOREGROUND: frozenset({1})}

@@ -22,7 +22,7 @@ from fedward_imaging.datasets.legend.tool_files import (
     read_names,
     value_lists,
 )
-from fedward_imaging.datasets.parsing.labels import BACKGROUND, declaration, numbered, read_declared
+from fedward_imaging.datasets.parsing.labels import BACKGROUND, declaration, numbered
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.reading import may_have_colours
 from fedward_protocol.datasets.labels import label_name
@@ -69,7 +69,7 @@ def read_legends(
     if not paths or (not given.labels and layout in LISTED_FORMATS):
         return given
     if description.labels and given.labels == description.labels:
-        _, declared = read_declared(description.document["labels"])
+        declared = description.legend
         if declared != Legend() or description.background:
             return _for_all(given, declared, description.background)
     pictures = [path for path in paths if ending_of(path.name) in PICTURES]

@@ -6,13 +6,12 @@ people have chosen are never matched.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import T
-from fedward_imaging.datasets.legend.inference import FOREGROUND
-from fedward_imaging.datasets.names import COLOURS, UNNAMED_CHANNEL
+from fedward_imaging.datasets.names import COLOURS, FOREGROUND, UNNAMED_CHANNEL, matched_names
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
 
@@ -24,7 +23,7 @@ def with_names_of_model(table: CaseTable, channels: Sequence[str], data: Data) -
 
 def _with_channel(table: CaseTable, channels: Sequence[str]) -> CaseTable:
     own = {name for case in table.cases for name in case.images}.difference(COLOURS)
-    names = _matched(own, channels, UNNAMED_CHANNEL)
+    names = matched_names(own, channels, UNNAMED_CHANNEL)
     if not names or channels[0] in COLOURS:
         return table
     return replace(
@@ -38,7 +37,7 @@ def _with_channel(table: CaseTable, channels: Sequence[str]) -> CaseTable:
 
 def _with_label(table: CaseTable, data: Data) -> CaseTable:
     wanted = sorted({name for labels in (data.regions or {}).values() for name in labels})
-    names = _matched(table.label_values, wanted, FOREGROUND)
+    names = matched_names(table.label_values, wanted, FOREGROUND)
     has_named_masks = any(case.masks for case in table.cases)
     if not names or has_named_masks or table.undrawn:
         return table
@@ -49,12 +48,6 @@ def _with_label(table: CaseTable, data: Data) -> CaseTable:
         named_by=_renamed(table.named_by, names),
         notices=(*table.notices, _notice("label", wanted[0])),
     )
-
-
-def _matched(own: Collection[str], wanted: Collection[str], unnamed: str) -> dict[str, str]:
-    """Map the dataset's name to the model's, if each has one name and exactly one of the two is `unnamed`."""
-    is_match = len(own) == len(wanted) == 1 and (unnamed in own) != (unnamed in wanted)
-    return dict(zip(own, wanted, strict=True)) if is_match else {}
 
 
 def _renamed(values: Mapping[str, T], names: Mapping[str, str]) -> dict[str, T]:

@@ -6,8 +6,8 @@ written dataset means what its source meant. No other code may import this packa
 
 from fedward_imaging.datasets.guessing.pairing import without_masks
 from fedward_imaging.datasets.guessing.pairs import guess_pairs
-from fedward_imaging.datasets.legend.inference import FOREGROUND
 from fedward_imaging.datasets.legend.resolve import declaration_of
+from fedward_imaging.datasets.names import FOREGROUND
 from fedward_imaging.datasets.parsing.files import names_by_path
 from fedward_imaging.datasets.parsing.labels import BACKGROUND, numbered
 from fedward_imaging.datasets.parsing.split_names import OF_IMAGES, folder_split, split_within

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
@@ -26,7 +27,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 with without_optional_packages():
     from fedward_imaging.segmentation.cases import INSIDE, has_dice_only, label_parts, traits_of_units
-    from fedward_imaging.segmentation.given_masks import MaskFolder
+    from fedward_imaging.segmentation.given_masks import MaskFolder, Overlaps
     from fedward_imaging.segmentation.inference import Segmentation
     from fedward_imaging.segmentation.preparation import Origin, prepare
     from fedward_imaging.segmentation.scores import is_in_pixels
@@ -54,9 +55,15 @@ def main() -> None:
     found = cases_of_job(dataset.check(case_reader(dataset.channels, threads)))
     cases = [each for each in found.listed if case_key(each.case.name) in scored.cases]
     groups = CaseGroups(job, plan)
-    measure = partial(_measure, MaskFolder(scored.folder), job.site, dataset.channels, plan)
+    masks = MaskFolder(scored.folder)
+    measure = partial(_measure, masks, job.site, dataset.channels, plan)
     work = ((partial(measure, each), size_of(each.case, dataset.channels).voxels) for each in cases)
-    results = list(overlapped(work, threads))
+    results = []
+    overlaps: Overlaps = Counter()
+    for measured, origin, of_case in overlapped(work, threads):
+        results.append((measured, origin))
+        overlaps += of_case
+    masks.check_values(overlaps)
 
     skipped, set_aside = reported_counts([found], job.min_cases)
     federation = fedward.connect(placeholder, training_cases=0, validation_cases=0, skipped_cases=skipped)
@@ -80,7 +87,7 @@ def _counted_case(listed: Listed[Case], measured: Measured) -> CountedCase:
 
 def _measure(
     masks: MaskFolder, site: str, channels: Sequence[str], plan: Plan, listed: Listed[Case]
-) -> tuple[Measured, Origin]:
+) -> tuple[Measured, Origin, Overlaps]:
     files = masks.files_of(site, listed.case, used_labels(listed.table.labels, plan.data))
     if not files:
         raise RefusedError(Reason.LABEL_MISSING, f"a mask has been removed from {masks.root}")
@@ -90,7 +97,8 @@ def _measure(
     origin = prepare(scan.image, scan.affine, plan).origin
     dice_only = has_dice_only(scan, listed.table)
     found = _regions_in(given, plan)
-    return measure_case(found, truth, parts, origin, plan, dice_only=dice_only, is_test=True), origin
+    measured = measure_case(found, truth, parts, origin, plan, dice_only=dice_only, is_test=True)
+    return measured, origin, masks.overlaps(files, given, scan)
 
 
 def _regions_in(given: Scan, plan: Plan) -> Segmentation:
