@@ -196,9 +196,19 @@ def test_near_and_exact_copies_stay_together_if_a_program_lists_their_files(
     assert expected in warning.message
 
 
-def test_a_cross_validation_stops_before_it_trains_if_a_fold_would_test_nobody(tmp_path):
+@pytest.mark.parametrize("has_external_site", [False, True])
+def test_a_cross_validation_stops_before_it_trains_if_a_fold_would_test_nobody(tmp_path, has_external_site):
     pictures = {f"P{patient}_{visit}": picture_of(2 * patient + visit) for patient in range(4) for visit in (0, 1)}
     sites = {"north": write_pictures(tmp_path / "north", pictures)}
+    others = {f"Q{number}": picture_of(20 + number) for number in range(4)}
+    external = {"east": write_pictures(tmp_path / "east", others)} if has_external_site else {}
     with pytest.raises(InputError, match="fold 5 of 5 would test nobody"):
-        api.compare(sites=sites, targets=["diagnosis"], folds=5, only=["federated"], out=tmp_path / "out")
+        api.compare(
+            sites=sites,
+            external_sites=external,
+            targets=["diagnosis"],
+            folds=5,
+            only=["federated"],
+            out=tmp_path / "out",
+        )
     assert not list(tmp_path.rglob("plan.json"))
