@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,7 @@ from fedward_imaging.segmentation.validation import score_segmentation
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
+from fedward_protocol.scores.presence import DICE_PRESENT, columns_by_presence
 
 
 def write_examples(
@@ -33,7 +34,8 @@ def write_examples(
 ) -> None:
     """Predict `count` held-out cases and write an axial slice of each, the one with most of the regions.
 
-    With the model's `scores`, the cases range from the worst Dice to the best. Otherwise they are chosen by position.
+    With the model's `scores`, the cases range from the worst Dice of their drawn regions to the best. Otherwise they
+    are chosen by position.
 
     The .npz file has `regions`, their names; `labels`, "case 1" and so on, because a case's own name may be a
     patient's; and for case i:
@@ -52,7 +54,8 @@ def write_examples(
     device, threads = prepare_device()
     dataset = open_dataset(data, Selection.for_job(plan, is_external=plan.only_tests))
     split = cases_of_job(dataset.check(case_reader(dataset.channels, threads)))
-    cases = _choose_cases(split.test if plan.only_tests else split.validation, count, scores)
+    dice = _dice_by_case(scores) if scores else {}
+    cases = _choose_cases(split.test if plan.only_tests else split.validation, count, dice)
     network = load_network(plan, model).to(device)
     arrays: dict[str, NDArray[np.generic]] = {
         "labels": np.array([f"case {number}" for number in range(1, len(cases) + 1)]),
@@ -61,13 +64,20 @@ def write_examples(
     for index, (rank, case) in enumerate(cases):
         arrays[f"rank_{index}"] = np.array(rank)
         arrays |= {f"{name}_{index}": values for name, values in _example(network, dataset.table, case, plan).items()}
+        if not math.isnan(dice.get(case.name, math.nan)):
+            arrays[f"dice_{index}"] = np.array(dice[case.name])
     with replacing(out) as file:
         np.savez_compressed(file, **arrays)  # type: ignore[arg-type]
 
 
-def _choose_cases(cases: Sequence[Case], count: int, scores: CaseScores | None) -> list[tuple[str, Case]]:
-    dice = dict(zip(scores.cases, scores.values.get("dice", ()), strict=False)) if scores else {}
-    # A healthy case without a false positive has no Dice.
+def _dice_by_case(scores: CaseScores) -> dict[str, float]:
+    """Return each case's Dice of its drawn regions. If no case has one, a false positive counts as 0."""
+    values = columns_by_presence(scores.values, scores.drawn or {}).get(DICE_PRESENT, ())
+    is_mixed = all(map(math.isnan, values))
+    return dict(zip(scores.cases, scores.values.get("dice", ()) if is_mixed else values, strict=False))
+
+
+def _choose_cases(cases: Sequence[Case], count: int, dice: Mapping[str, float]) -> list[tuple[str, Case]]:
     scored = [case for case in cases if not math.isnan(dice.get(case.name, math.nan))]
     if not scored:
         return [("", case) for case in evenly(cases, count)]
