@@ -315,10 +315,11 @@ def _folds(result: Result) -> list[tuple[str, int]]:
 def _facts(run: Run) -> dict[str, str]:
     result = run.result
     if result.only_tests:
+        digest = {"model's SHA-256": result.model.digest[:12]} if result.model and not result.scored_masks else {}
         return {
             "state": result.state,
             "model": evaluated_model(run),
-            "model's SHA-256": result.model.digest[:12] if result.model and not result.scored_masks else UNKNOWN,
+            **digest,
             "evaluated on": evaluated_datasets(result),
             "duration": wording.duration(result),
         }

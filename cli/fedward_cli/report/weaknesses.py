@@ -67,10 +67,12 @@ def _false_positives(board: list[SplitScores], result: Result, filters: Filters)
     found = {split.split: sentence for split in board if (sentence := _marked(split))}
     if not found:
         return
-    remedy = (
-        "Check whether the ground truth has overlooked these findings. If not, count a scan as positive only from a "
-        "smallest size, as the column positive of fedward predict does if the model has one."
-    )
+    remedy = "Check whether the ground truth has overlooked these findings."
+    if not result.scored_masks:
+        remedy += (
+            " If not, count a scan as positive only from a smallest size, as the column positive of fedward predict "
+            "does if the model has one."
+        )
     if result.rounds_planned:
         remedy += " More healthy scans in the training, or more rounds, can also help."
     if result.rounds_planned and (cause := _known_cause(result, filters)):
