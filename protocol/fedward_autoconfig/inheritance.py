@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from fedward_autoconfig.classification.targets import show_target
 from fedward_autoconfig.initial_weights import keeps_all_channels, name_channels
 from fedward_autoconfig.inputs.channels import are_shared, has_some_channels
 from fedward_autoconfig.segmentation.sides import mirrored_axes, prediction_axes
@@ -17,7 +18,6 @@ from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, as_json, inherit_field, names_brats, outputs
 from fedward_autoconfig.tasks import rules_of
-from fedward_protocol.classifier import show_target
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics

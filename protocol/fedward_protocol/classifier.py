@@ -281,14 +281,6 @@ def show_class(data: Data, target: int, position: int) -> str:
     return f"{targets[target].name} = {name}" if len(targets) > 1 or name.isdigit() else name
 
 
-def show_target(target: Target) -> str:
-    """Return a target for people: "diagnosis: benign or malignant (positive)"."""
-    if not target.classes:
-        return target.name
-    *others, last = target.classes
-    return f"{target.name}: {', '.join(others)} or {last}{' (positive)' if len(others) == 1 else ''}"
-
-
 def unused_fields(model: Model, training: Training) -> set[str]:
     """Return the paths of the training fields that a classifier ignores because its backbone is frozen, if it is."""
     if not architecture_of(model).is_frozen:

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.classification.targets import show_target
 from fedward_cli.folders.site_copy import SITE_MODEL, read_plan
 from fedward_cli.folders.stripping import disclosure_warning
-from fedward_protocol.classifier import show_target
 from fedward_protocol.kept_models import CASES, LABELS_PAGE, LOCAL, MODEL, SCORES, Receipt, Scores
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC

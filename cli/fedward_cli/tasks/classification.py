@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from fedward_autoconfig.classification.targets import show_target
 from fedward_cli.records import Classification, ClassifiedTarget
 from fedward_cli.tasks.row import TaskCommands, Thresholds
 from fedward_protocol import classifier
@@ -25,11 +26,11 @@ def _settings(plan: Plan) -> str:
         method = "all layers fine-tuned"
     if plan.data.lesion:
         method += f", around the label {plan.data.lesion}"
-    return f"{method}; {'; '.join(map(classifier.show_target, plan.data.targets or ()))}"
+    return f"{method}; {'; '.join(map(show_target, plan.data.targets or ()))}"
 
 
 def _classes(plan: Plan) -> str:
-    return f"Classes: {'; '.join(classifier.show_target(target) for target in plan.data.targets or ())}"
+    return f"Classes: {'; '.join(show_target(target) for target in plan.data.targets or ())}"
 
 
 def _purpose(plan: Plan) -> str:

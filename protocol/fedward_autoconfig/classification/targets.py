@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_names
 from fedward_protocol.datasets.classes import MOST_CLASSES, class_name
+from fedward_protocol.plan import Target
 
 _NEGATIVE = re.compile(
     r"(no|non|not|none|without|false|n|neg|negative|absent|normal|healthy|control|benign|low|wild ?type|wt)( .*)?"
@@ -36,6 +37,15 @@ def choose_classes(draft: Draft, pool: CombinedStatistics) -> None:
 def is_only_alphabetical(first: str, second: str) -> bool:
     """Return whether two classes are in the order that they get if neither the job nor their names decide it."""
     return not _names_show_positive(first, second) and _ordered([first, second]) == [first, second]
+
+
+def show_target(target: Target) -> str:
+    """Return a target for people: "diagnosis: benign or malignant (positive)"."""
+    if not target.classes:
+        return target.name
+    *others, last = target.classes
+    has_positive = len(others) == 1 and not is_only_alphabetical(*target.classes)
+    return f"{target.name}: {', '.join(others)} or {last}{' (positive)' if has_positive else ''}"
 
 
 def _names_show_positive(first: str, second: str) -> bool:

@@ -8,7 +8,7 @@ from tests.unit.autoconfig.classification.factories import MOBILENET, hospital, 
 from tests.unit.autoconfig.factories import named, site
 from tests.unit.operator.site.conftest import policy
 
-from fedward_autoconfig.classification.targets import is_only_alphabetical
+from fedward_autoconfig.classification.targets import is_only_alphabetical, show_target
 from fedward_cli.errors import InputError
 from fedward_cli.local.request import Request
 from fedward_cli.study.review import review
@@ -66,6 +66,7 @@ def test_of_two_classes_the_finding_is_the_second(expected):
 def test_only_the_job_or_the_names_settle_the_positive_class(classes, listed, is_guessed):
     (target,) = plan_for(hospital(*classes), data={"targets": [{"name": "diagnosis", "classes": listed}]}).data.targets
     assert is_only_alphabetical(*target.classes) == is_guessed
+    assert ("(positive)" in show_target(target)) != is_guessed
 
 
 @pytest.mark.parametrize(("every", "patience"), [(1, 40), (7, 6), (20, 2), (70, 2)])
