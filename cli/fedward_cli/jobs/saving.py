@@ -55,7 +55,8 @@ def save_job(job: JobFile, file: Path) -> str:
     """
     if job.policies and (job.code or not job.job.spec.model.config_map):
         job.check_substitutes(job.plan())
-    _check_positive_classes(job)
+    if job.job.spec.built_in_task:
+        _check_positive_classes(job)
     job = _with_initial_targets(job)
     try:
         file.write_text(job.manifest(), encoding="utf-8")

@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 from tests.unit.cli.trained_models import REGIONS, organ_dataset, organ_plan
+from tests.unit.node.trainer import program_agent as agent
 
 from fedward.scores import CaseScores
 from fedward_imaging.segmentation.examples import write_examples
-from fedward_node.trainer import agent
 
 pytestmark = pytest.mark.torch
 
