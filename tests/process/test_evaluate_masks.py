@@ -124,9 +124,7 @@ def test_volumes_are_scored_by_the_names_of_the_labels_that_their_folder_declare
         evaluation_job(masks, [str(site)])
 
     (masks / "volumes.csv").unlink()
-    assert "number its labels differently" in fedward(
-        "evaluate", masks, site, "--out", tmp_path / "unnamed", code=1
-    )
+    assert "number its labels differently" in fedward("evaluate", masks, site, "--out", tmp_path / "unnamed", code=1)
 
 
 def test_a_missing_mask_is_never_left_out_unless_the_masks_are_those_of_the_declared_test(tmp_path):
