@@ -153,3 +153,4 @@ def test_without_a_positive_class_each_class_has_its_sensitivity(tmp_path, is_gi
         for name, recall in zip(names, recall_score(labels, np.greater(probabilities, 0.5), average=None), strict=True):
             assert f"{name} {recall:.3f}" in text
         assert ("the positive class is nv" in text) == is_given
+    assert ("0.8 are of the class nv" in (tmp_path / "report.html").read_text()) != is_given
