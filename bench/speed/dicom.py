@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import shutil
 import subprocess
@@ -19,10 +18,10 @@ import numpy as np
 from hack.dicom_files import write_series
 
 from bench import Row
+from bench.commands import adopt_orphans
 
 SERIES = 20
 VOXELS = 512 * 512 * 50
-_PR_SET_CHILD_SUBREAPER = 36
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,8 +39,7 @@ def rows(side: str = "512") -> Iterator[Row]:
     shape = (int(side), int(side), VOXELS // int(side) ** 2)
     if not shutil.which("dcm2niix"):
         sys.exit("no dcm2niix: run make nodes")
-    # The process that starts the workers ends last; adopt it, so that their usage is counted.
-    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    adopt_orphans()  # the process that starts the workers ends last
     with tempfile.TemporaryDirectory() as name:
         export = Path(name, "export")
         out = Path(name, "out")
