@@ -29,6 +29,9 @@ SQUARES = "squares.running_mean"
 GRADIENT = "solver.gradient"
 """The tensor in which a site submits its gradient, and receives the mean gradient over all sites' cases."""
 
+UNFAMILIAR_DISTANCE = 2.0
+"""The distance above which a scan is unfamiliar, without calibration. The training scans' mean distance is 1."""
+
 KEPT = slice(None, None, 4)
 """Selects every fourth feature, whose mean and variance the final model keeps in rounded form.
 

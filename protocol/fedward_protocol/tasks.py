@@ -42,6 +42,7 @@ class BuiltInTask:
         scored_groups: How many groups of `minCases` patients the main score needs, such as positives and negatives.
         grown_test_groups: The multiple of `minCases` to which `data.fitSplit` grows a test. With several groups it has
             a margin, because a random draw rarely fills them equally.
+        untrained: The module with the function `untrained_model`, unless the program has it.
     """
 
     name: TaskName
@@ -58,6 +59,7 @@ class BuiltInTask:
     counts_private_patients: bool = False
     scored_groups: int = 1
     grown_test_groups: int = 1
+    untrained: str = ""
 
     @property
     def name_in_plans(self) -> TaskName | None:
@@ -88,6 +90,7 @@ CLASSIFICATION = BuiltInTask(
     counts_private_patients=True,
     scored_groups=2,
     grown_test_groups=3,
+    untrained="fedward_imaging.classification.untrained",
 )
 TASKS = {task.name: task for task in (SEGMENTATION, CLASSIFICATION)}
 TASKS_WITH_TARGETS = tuple(task for task in TASKS.values() if task.has_targets)

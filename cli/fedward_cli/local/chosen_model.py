@@ -36,8 +36,10 @@ def describe_chosen_model(job: JobFile, plan: Plan) -> FirstModel:
     Raises:
         InputError: another setting of the job does not fit the model.
     """
+    task = plan.model.built_in_task
+    module = task.untrained if task and task.untrained else plan.model.program_module
     try:
-        model = import_module(plan.model.program_module).untrained_model(plan)
+        model = import_module(module).untrained_model(plan)
         arrays = arrays_of(model)
         check_first(arrays, plan.model.local, plan.model.trainable or ())
     except RefusedError as refused:

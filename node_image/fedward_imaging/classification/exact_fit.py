@@ -20,13 +20,13 @@ import numpy as np
 from fedward_imaging.arrays import Floats
 from fedward_imaging.classification import head
 from fedward_imaging.classification.feature_rows import FeatureRows
-from fedward_imaging.classification.head_check import DEFAULT_LIMIT
 from fedward_imaging.classification.logistic import UNKNOWN, Classes, log_losses, residuals
 from fedward_protocol.classifier import SOLVER_CHANGES, SOLVER_MEMORY, SOLVER_STEPS, history_row, rounds_per_penalty
 from fedward_protocol.linear_head import (
     GRADIENT,
     MEAN,
     SQUARES,
+    UNFAMILIAR_DISTANCE,
     Tensors,
     coarse_statistics,
     describes_scans,
@@ -120,7 +120,7 @@ class ExactFit:
             return False
         mean = tensors[MEAN].astype(np.float64)
         squared_deviations = self._moment(2) - 2 * mean * self._moment(1) + np.square(mean)
-        return bool(np.mean(squared_deviations / variances_of(tensors)) > DEFAULT_LIMIT)
+        return bool(np.mean(squared_deviations / variances_of(tensors)) > UNFAMILIAR_DISTANCE)
 
     def add_late_statistics(self, tensors: Tensors) -> None:
         """Add the feature statistics of a site that the head's lack, after `take_round` of its first round back.

@@ -47,3 +47,14 @@ def test_the_users_own_settings_are_still_checked(tmp_path):
     assert not is_chosen(with_patch, with_patch.plan())
     with pytest.raises(InputError, match="matches no tensor"):
         plan_document(automatic_job(tmp_path / "north", "model.local=[misspelt]"))
+
+
+@pytest.mark.torch
+@pytest.mark.process
+def test_the_plan_of_a_linear_head_does_not_load_torch(tmp_path):
+    published_backbone()
+    write_pictures(tmp_path / "north", 0, 12)
+    arguments = ["plan", f"--site=north={tmp_path / 'north'}", "--target=diagnosis"]
+    command = [sys.executable, "-X", "importtime", "-m", "fedward_cli.main", *arguments]
+    imported = set(subprocess.run(command, capture_output=True, text=True, check=True).stderr.split())
+    assert imported & {"numpy", "torch"} == {"numpy"}
