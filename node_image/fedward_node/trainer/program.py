@@ -283,7 +283,7 @@ class ProgramProcess:
         while not self._connected or len(self._connected) < self._connected[0]["processes"]:
             await self._next()
         main = next(process for process in self._connected if process["is_main"])
-        patients = {Split(split): PatientCounts(**counts) for split, counts in main["patients"].items()}
+        patients = {Split(split): PatientCounts(**counts) for split, counts in main.get("patients", {}).items()}
         return Cases(**main["cases"], patients=patients)
 
     async def _launch(self) -> None:
