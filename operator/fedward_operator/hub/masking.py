@@ -78,8 +78,7 @@ class Trainers:
         One that is still being installed must not cost all others their masks. If it turns out to be old, the
         aggregator refuses it.
         """
-        obstacle = self.capabilities.obstacle_to(Capability.EXACT_MASKING)
-        return obstacle is not None and obstacle.is_certain
+        return self.capabilities.is_ruled_out(Capability.EXACT_MASKING)
 
 
 CURRENT_TRAINERS = Trainers()

@@ -354,19 +354,13 @@ def resolve(
         ancestors=ancestors,
     )
     _check_plan(plan)
-    if _keeps_last_model(spec, plan) and Capability.LAST_MODEL in capabilities:
+    # A site that is still being installed gets this release, and must not change what the job does at the others.
+    if _keeps_last_model(spec, plan) and not capabilities.is_ruled_out(Capability.LAST_MODEL):
         plan = plan.model_copy(update={"keeps_last_model": True})
-    if _sends_counts_and_sizes(plan, capabilities):
+    has_exact_scores = plan.model.is_built_in and plan.evaluation.noise is None
+    if has_exact_scores and not capabilities.is_ruled_out(Capability.COUNTS_AND_SIZES):
         plan = plan.model_copy(update={"sends_counts_and_sizes": True})
     return plan
-
-
-def _sends_counts_and_sizes(plan: Plan, capabilities: Capabilities) -> bool:
-    """Return whether a built-in task has exact scores, and all its sites can read a plan that says so."""
-    if not plan.model.is_built_in or plan.evaluation.noise is not None:
-        return False
-    # A site that has not reported its version must be current if the job states a smallest size.
-    return Capability.COUNTS_AND_SIZES in capabilities or bool(plan.data.smallest_sizes)
 
 
 def _keeps_last_model(spec: FederatedJobSpec, plan: Plan) -> bool:

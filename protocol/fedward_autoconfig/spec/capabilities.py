@@ -90,6 +90,11 @@ class Capabilities:
     def __contains__(self, capability: Capability) -> bool:
         return self.obstacle_to(capability) is None
 
+    def is_ruled_out(self, capability: Capability) -> bool:
+        """Return whether a site is known to lack a capability. One that has not reported its version is not."""
+        obstacle = self.obstacle_to(capability)
+        return obstacle is not None and obstacle.is_certain
+
     def obstacle_to(self, capability: Capability) -> Obstacle | None:
         """Return why a job cannot rely on a capability, or None if it can."""
         needed: Release = capability.value.since
