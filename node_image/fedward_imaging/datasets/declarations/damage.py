@@ -247,7 +247,7 @@ def _describes_patients(description: Description, headings: Sequence[str]) -> bo
     """Return whether dataset.json declares patients. `headings` are the columns of the tables that it names."""
     if description.patients or description.patient_pattern or description.patient_level:
         return True
-    return "patient" in description.columns or any(has_role(name, PATIENT) for name in headings)
+    return "patient" in description.columns or columns.has_patient_column(headings)
 
 
 def _read_named_tables(snapshot: Snapshot, description: Description, files: Sequence[Path]) -> list[str]:
@@ -276,7 +276,7 @@ def _with_label_tables(
                 raise
             has_classes = found.has_damaged_classes or any(map(columns.is_key, headings))
             found = replace(found, foreign=(*found.foreign, path), has_damaged_classes=has_classes)
-        if any(has_role(name, PATIENT) for name in headings):
+        if columns.has_patient_column(headings):
             found = replace(found, has_patient_table=True)
     return found
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,12 +19,11 @@ from fedward_protocol.reasons import RefusedError
 from fedward_protocol.text import listed
 
 
-def nested_description_notices(
-    root: Path, table: CaseTable, files: Sequence[Path], followed: Description
-) -> tuple[SiteFinding, ...]:
-    """Return a warning if a dataset.json that is nearer to a case than the `followed` one contradicts its reading."""
+def nested_description_notices(table: CaseTable) -> tuple[SiteFinding, ...]:
+    """Return a warning if a dataset.json that is nearer to a case than the followed one contradicts its reading."""
+    followed = table.description
     nested: dict[Path, Description] = {}
-    for path in files:
+    for path in table.snapshot.files:
         if path.name == DESCRIPTION and path.parent != followed.folder:
             with suppress(RefusedError):  # it may be another program's
                 nested[path.parent] = read_description(path)
@@ -34,7 +33,7 @@ def nested_description_notices(
     cases_by_path = defaultdict(list)
     for case in table.cases:
         if contradicting := _contradicting(case, nested, followed):
-            cases_by_path[relative_path(root, contradicting.folder / DESCRIPTION)].append(case.name)
+            cases_by_path[relative_path(table.root, contradicting.folder / DESCRIPTION)].append(case.name)
     return finding_about(
         [name for names in cases_by_path.values() for name in names],
         Code.FIELDS_NOT_APPLIED,

@@ -6,13 +6,12 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.declarations.file_names import Kind, Suspect, suspect_of
-from fedward_imaging.datasets.description import DESCRIPTION, Description, own_keys
+from fedward_imaging.datasets.description import DESCRIPTION, own_keys
 from fedward_imaging.datasets.parsing.documents import documents_among
 from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.refusals import ExplainedError
@@ -75,10 +74,8 @@ def find_unread(table: CaseTable, cases: Sequence[Case], excluded: Collection[st
         cases: The cases with their final patients.
         excluded: The names of the cases that no job reads.
     """
-    root = table.root
-    files = table.snapshot.files
-    finder = CaseFinder(root, cases, files)
-    for suspect in _suspects(root, files):
+    finder = CaseFinder(table.root, cases, table.snapshot.files)
+    for suspect in _suspects(table.snapshot):
         if suspect.path == table.description.path:
             continue
         try:
@@ -90,40 +87,39 @@ def find_unread(table: CaseTable, cases: Sequence[Case], excluded: Collection[st
             is_unclear = True
         used = frozenset(cases[at].name for at in found).difference(excluded)
         if used or (is_unclear and suspect.is_certain and suspect.kind is Kind.EXCLUSIONS):
-            yield Unread(relative_path(root, suspect.path), suspect.kind, used)
+            yield Unread(relative_path(table.root, suspect.path), suspect.kind, used)
 
 
 def has_suspects(snapshot: Snapshot) -> bool:
     """Return whether any file but the followed dataset.json is named like a declaration."""
-    return any(each.path != snapshot.description.path for each in _suspects(snapshot.root, snapshot.files))
+    return any(each.path != snapshot.description.path for each in _suspects(snapshot))
 
 
 def misnamed_description(snapshot: Snapshot) -> Unread | None:
     """Return a file such as export/dataset.json.txt, if the dataset has no dataset.json."""
-    root = snapshot.root
-    files = snapshot.files
-    if any(path.name == DESCRIPTION for path in files):
+    if any(path.name == DESCRIPTION for path in snapshot.files):
         return None
-    found = next((each for each in _suspects(root, files) if each.kind is Kind.DESCRIPTION and each.is_certain), None)
-    return Unread(relative_path(root, found.path), found.kind) if found else None
+    found = next((each for each in _suspects(snapshot) if each.kind is Kind.DESCRIPTION and each.is_certain), None)
+    return Unread(relative_path(snapshot.root, found.path), found.kind) if found else None
 
 
-def unread_description_notices(root: Path, files: Sequence[Path], followed: Description) -> tuple[SiteFinding, ...]:
+def unread_description_notices(snapshot: Snapshot) -> tuple[SiteFinding, ...]:
     """Warn about further descriptions that give Fedward's own fields other values than dataset.json does."""
+    followed = snapshot.description
     names = []
-    for suspect in _suspects(root, files):
+    for suspect in _suspects(snapshot):
         with suppress(UnreadableError):
             if suspect.kind is Kind.DESCRIPTION and suspect.path != followed.folder / DESCRIPTION:
                 keys = own_keys() | {"patients", "undrawn", "targets"} if suspect.is_certain else own_keys()
                 if keys & _further_keys(read_plain_text(suspect.path), followed.document):
-                    names.append(relative_path(root, suspect.path))
+                    names.append(relative_path(snapshot.root, suspect.path))
     message = f"a file that looks like a description has fields that {DESCRIPTION} lacks, and is not read"
     remedy = f"If it applies, {_REMEDIES[Kind.DESCRIPTION]}. Then move it out of the dataset:"
     return (SiteFinding.of(Code.FIELDS_NOT_APPLIED, len(names), message, remedy, hint=listed(names)),) if names else ()
 
 
-def _suspects(root: Path, files: Sequence[Path]) -> Iterator[Suspect]:
-    return filter(None, map(suspect_of, documents_among(root, files)))
+def _suspects(snapshot: Snapshot) -> Iterator[Suspect]:
+    return filter(None, map(suspect_of, documents_among(snapshot.root, snapshot.files)))
 
 
 def _excluded_names(suspect: Suspect) -> set[str]:

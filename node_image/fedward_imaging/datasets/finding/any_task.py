@@ -13,7 +13,7 @@ from fedward_imaging.datasets.description import (
 from fedward_imaging.datasets.finding.classes import FOLDER_TARGET
 from fedward_imaging.datasets.finding.classified import find_classified
 from fedward_imaging.datasets.finding.masked import find_cases
-from fedward_imaging.datasets.guessing.mask_content import content_of, mask_kinds
+from fedward_imaging.datasets.guessing.mask_content import content_of, masks_by_content
 from fedward_imaging.datasets.reading.case_tables import lists_masks
 from fedward_imaging.datasets.refusals import (
     ExplainedError,
@@ -116,7 +116,7 @@ def _has_class_of_masks(table: CaseTable, refusal: RefusedError | None) -> bool:
     way to pair scans with masks.
     """
     cases = [case for case in table.cases if case.is_labelled]
-    masks = {path for kind in mask_kinds(table.root, [case.files[0] for case in cases]) for path in kind}
+    masks = masks_by_content(table.root, [case.files[0] for case in cases])
     classes = {name for case in cases for name in case.classes.values()}
     of_scans = {name for case in cases if case.files[0] not in masks for name in case.classes.values()}
     is_suspect = bool(of_scans) and of_scans != classes

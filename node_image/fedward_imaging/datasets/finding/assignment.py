@@ -12,10 +12,10 @@ from fedward_imaging.datasets.declarations.nested_descriptions import nested_des
 from fedward_imaging.datasets.declarations.unread import unread_description_notices
 from fedward_imaging.datasets.description import DESCRIPTION, NO_SPLIT
 from fedward_imaging.datasets.splits.declared import OwnSplit, find_split, with_open_training
-from fedward_imaging.datasets.splits.given import Given
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.splits.patient_sources import declared_patients, find_patients, with_patients
 from fedward_imaging.datasets.tables.columns import has_column
+from fedward_imaging.datasets.tables.given import Given
 from fedward_imaging.datasets.tables.other_tables import check_patient_column, read_beside_masks, read_without_labels
 from fedward_imaging.datasets.tables.rows import Rows
 from fedward_imaging.datasets.tables.table_search import has_table
@@ -50,7 +50,7 @@ def assign(folder: CaseTable, read_rows: RowReader, *, is_standard: bool = False
     )
 
     scans = [*folder.cases, *folder.test_cases]
-    given = [Given(rows.split.source, rows.split.values)] if rows.split else []
+    given = [rows.split] if rows.split else []
     given.append(Given.by(listed_in, scans, [None if case.split is Split.UNDECIDED else case.split for case in scans]))
     column = description.columns.get("split", "")
     # In a standard layout, the column may belong to a table that only classification reads.
@@ -69,8 +69,7 @@ def assign(folder: CaseTable, read_rows: RowReader, *, is_standard: bool = False
         of_patients = tuple(table.path for table in tables.read) if patients.follows_tables else ()
         tables = TableUse(of_patients=of_patients, patients_fault=tables.patients_fault)
     sources = {**folder.sources, "classes": rows.classes_source, "patients": patients.source, "split": split.source}
-    unread = unread_description_notices(snapshot.root, snapshot.files, description)
-    unread += nested_description_notices(snapshot.root, folder, snapshot.files, description)
+    unread = unread_description_notices(snapshot) + nested_description_notices(folder)
     assigned = replace(
         folder,
         cases=tuple(split.cases),
@@ -97,8 +96,7 @@ def assign_beside_masks(table: CaseTable) -> CaseTable:
 
     def read_rows(cases: Sequence[Case], _: Sequence[Case]) -> Rows:
         rows = read_beside_masks(table.snapshot, cases, table.case_tables)
-        if not (table.case_tables and any(case.patient for case in cases)):
-            check_patient_column(rows, table.description)
+        check_patient_column(rows, table.description)
         return replace(rows, patient_folders=grouping_folders(table.root, cases))
 
     return assign(table, read_rows)[0]

@@ -27,7 +27,7 @@ from fedward_imaging.datasets.reading.named_masks import UnnamedMasksError, chec
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.regions import RELEASES, painting_order, share_values
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.split_files import with_test_scans
+from fedward_imaging.datasets.splits.listed_test_scans import with_test_scans
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.findings import Code, SiteFinding, finding_about
@@ -36,7 +36,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 def find_cases(snapshot: Snapshot) -> CaseTable:
     """Return a folder's scans with their masks, labels, patients and declared splits."""
-    table = with_test_scans(_find_masked(snapshot), snapshot.description)
+    table = with_test_scans(_find_masked(snapshot))
     return with_release(assign_beside_masks(table))
 
 

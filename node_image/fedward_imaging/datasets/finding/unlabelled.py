@@ -13,13 +13,13 @@ from fedward_imaging.datasets.declarations.file_names import is_named_for_exclus
 from fedward_imaging.datasets.finding.any_task import find_any
 from fedward_imaging.datasets.finding.assignment import assign_without_labels
 from fedward_imaging.datasets.finding.scans import find_scans_of_any_layout
-from fedward_imaging.datasets.guessing.mask_content import mask_kinds
+from fedward_imaging.datasets.guessing.mask_content import masks_by_content
 from fedward_imaging.datasets.guessing.scan_groups import scan_files
 from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.given import Given
 from fedward_imaging.datasets.splits.patient_sources import join_patients
+from fedward_imaging.datasets.tables.given import Given
 from fedward_imaging.datasets.tables.table_search import find_tables
 from fedward_protocol.findings import Code, finding_about
 from fedward_protocol.plan.data import UNLABELLED
@@ -37,7 +37,6 @@ def find_unlabelled(whole: Snapshot, ignored: Collection[Path] = ()) -> CaseTabl
         RefusedError: the folder has no scans, or its dataset.json or its table of labels is invalid.
     """
     snapshot = whole.without(ignored)
-    root, description = snapshot.root, snapshot.description
     tables = find_tables(snapshot, []).tables
     table, stored_channels = find_scans_of_any_layout(snapshot, "auto", tables)
     # A standard layout omits scans without a mask, such as those that `data import` writes to imagesTs.
@@ -50,8 +49,8 @@ def find_unlabelled(whole: Snapshot, ignored: Collection[Path] = ()) -> CaseTabl
         labels={},
         ignores_labels=True,
     )
-    if not description.lists_cases:
-        table = _without_excluded_folders(root, _without_unpaired_masks(root, table))
+    if not snapshot.description.lists_cases:
+        table = _without_excluded_folders(_without_unpaired_masks(table))
     table = _as_in_check(whole, assign_without_labels(table))
     return replace(
         table,
@@ -108,8 +107,9 @@ def _with_declarations_of(shown: Case, case: Case) -> Case:
     )
 
 
-def _without_excluded_folders(root: Path, table: CaseTable) -> CaseTable:
+def _without_excluded_folders(table: CaseTable) -> CaseTable:
     """Leave out the scans in folders such as withdrawn/, which are named like a list of exclusions or opt-outs."""
+    root = table.root
     places = {name for case in table.cases for path in case.image_files for name in folders_of(root, path)}
     excluding = set(filter(is_named_for_exclusions, places))
     kept = []
@@ -134,10 +134,10 @@ def _without_excluded_folders(root: Path, table: CaseTable) -> CaseTable:
     return replace(table, cases=tuple(kept), unused=unused, notices=table.notices + notices)
 
 
-def _without_unpaired_masks(root: Path, table: CaseTable) -> CaseTable:
+def _without_unpaired_masks(table: CaseTable) -> CaseTable:
     """Leave out the supposed scans whose values show that they are masks, although no scan has their names."""
     single = [case.image_files[0] for case in table.cases if len(case.image_files) == 1]
-    masks = {path for kind in mask_kinds(root, single) for path in kind}
+    masks = masks_by_content(table.root, single)
     scans = tuple(case for case in table.cases if masks.isdisjoint(case.image_files))
     if not (masks and scans):
         return table
@@ -162,4 +162,4 @@ def has_no_labels(root: Path) -> bool:
             return False
     except RefusedError:
         return False
-    return not mask_kinds(root, scan_files(root, snapshot.files))
+    return not masks_by_content(root, scan_files(root, snapshot.files))

@@ -63,6 +63,11 @@ def mask_kinds(root: Path, images: Sequence[Path]) -> list[list[Path]]:
     return [kind for kind, verdict in zip(kinds, verdicts, strict=True) if verdict is not False and any(verdicts)]
 
 
+def masks_by_content(root: Path, images: Sequence[Path]) -> set[Path]:
+    """Return the files of all `mask_kinds`."""
+    return {path for kind in mask_kinds(root, images) for path in kind}
+
+
 def kinds_of(root: Path, images: Sequence[Path]) -> list[list[Path]]:
     """Group image files whose paths are equal except for numbers and for words that few of the paths contain."""
     names = [[_pieces(words) for words in path_words(root, path)] for path in images]

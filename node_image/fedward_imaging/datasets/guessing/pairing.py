@@ -14,7 +14,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import CaseTable, Unused
 from fedward_imaging.datasets.guessing.mask_content import mask_kinds
-from fedward_imaging.datasets.parsing.words import Words, path_words, pieces_of
+from fedward_imaging.datasets.parsing.words import Words, path_words, pieces_of, word_set
 
 _MARKS_SIDE = 0.1
 """A word marks a file as a scan if at least this share of the scans' paths has it and no mask's path does.
@@ -79,7 +79,7 @@ def _by_words(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> Partn
 
     Only words that occur both in some scan's path and in some mask's path are compared.
     """
-    words = {path: _word_set(root, path) for path in (*scans, *masks)}
+    words = {path: word_set(root, path) for path in (*scans, *masks)}
     common = {word for path in scans for word in words[path]} & {word for path in masks for word in words[path]}
     by_words = defaultdict(list)
     for index, scan in enumerate(scans):
@@ -93,14 +93,9 @@ def _may_be_other_cases(root: Path, scans: Sequence[Path], partners: Partners) -
 
     A word that all scans or all masks have, such as T2, does not count.
     """
-    pairs = [(_word_set(root, scans[found[0]]), _word_set(root, mask)) for mask, found in partners.items()]
+    pairs = [(word_set(root, scans[found[0]]), word_set(root, mask)) for mask, found in partners.items()]
     of_scans, of_masks = (frozenset.intersection(*side) for side in zip(*pairs, strict=True))
     return any(scan - mask - of_scans and mask - scan - of_masks for scan, mask in pairs)
-
-
-def _word_set(root: Path, path: Path) -> frozenset[str]:
-    folders, stem = path_words(root, path)
-    return frozenset(folders + stem)
 
 
 def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:

@@ -18,7 +18,7 @@ from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.declarations.file_names import is_named_for_exclusions
 from fedward_imaging.datasets.description import CaseFiles, Description, invalid
 from fedward_imaging.datasets.guessing import rivals
-from fedward_imaging.datasets.guessing.mask_content import kinds_of, mask_kinds
+from fedward_imaging.datasets.guessing.mask_content import kinds_of, masks_by_content
 from fedward_imaging.datasets.guessing.pairing import Partners, find_partners, only_loose_reading
 from fedward_imaging.datasets.guessing.scan_groups import (
     chosen_scans,
@@ -207,7 +207,7 @@ def _possible_masks(root: Path, images: Sequence[Path]) -> Iterator[set[Path]]:
     unnamed = {path for path in images if path not in named and not is_named_scan(root, path)}
     if named and not unnamed:
         yield set(named)
-    by_content = {path for kind in mask_kinds(root, images) for path in kind}
+    by_content = masks_by_content(root, images)
     if named and unnamed:
         masks = named | (by_content & unnamed)
         yield masks if len(masks) < len(images) else set(named)

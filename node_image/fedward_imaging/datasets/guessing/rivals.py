@@ -13,7 +13,7 @@ from pathlib import Path
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.guessing.suggestions import Link
 from fedward_imaging.datasets.parsing.split_names import folder_split, split_of_text
-from fedward_imaging.datasets.parsing.words import Words, folders_of, path_words, pieces_of
+from fedward_imaging.datasets.parsing.words import Words, folders_of, path_words, pieces_of, word_set
 from fedward_imaging.datasets.reading.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.reading.named_masks import is_modality
 from fedward_imaging.datasets.refusals import OfferedDescription
@@ -89,7 +89,7 @@ def are_named_after_masks(root: Path, links: Sequence[Link]) -> bool:
 
     That suggests that the supposed scans were made from the masks, as 1_mask_overlay.png is from 1_mask.png.
     """
-    return all(_words(root, mask) < _words(root, scan.files[0]) for scan, mask in links)
+    return all(word_set(root, mask) < word_set(root, scan.files[0]) for scan, mask in links)
 
 
 def joins_masks(root: Path, masks_by_scan: Sequence[Sequence[Path]]) -> bool:
@@ -111,8 +111,8 @@ def mixed_masks(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
 
     Otherwise the result is empty.
     """
-    of_all = set.intersection(*(_words(root, mask) for _, mask in links))
-    marks = [_marks(root, mask, _words(root, scan.files[0]) | of_all) for scan, mask in links]
+    of_all = frozenset.intersection(*(word_set(root, mask) for _, mask in links))
+    marks = [_marks(root, mask, word_set(root, scan.files[0]) | of_all) for scan, mask in links]
     in_names = Counter(name for _, name in marks)
     kinds: dict[Words, list[Link]] = defaultdict(list)
     by_scans = defaultdict(set)
@@ -122,7 +122,7 @@ def mixed_masks(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
         kinds[kind].append((scan, mask))
         shared = set(folders_of(root, mask)) & set(folders_of(root, scan.files[0]))
         collection = frozenset(each for each in shared if not any(map(str.isdecimal, each)))
-        by_scans[collection, _marks(root, scan.files[0], _words(root, mask))].add(kind)
+        by_scans[collection, _marks(root, scan.files[0], word_set(root, mask))].add(kind)
     if len(kinds) > min(_MAX_KINDS, len(links) / 2) or all(len(own) == 1 for own in by_scans.values()):
         return {}
     common = set.intersection(*map(set, kinds))
@@ -135,12 +135,7 @@ def mixed_masks(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
     return {} if len(named) == 1 or (are_groups and differ_in_folders) else named
 
 
-def _words(root: Path, path: Path) -> set[str]:
-    folders, stem = path_words(root, path)
-    return {*folders, *stem}
-
-
-def _marks(root: Path, path: Path, shared: set[str]) -> tuple[Words, Words]:
+def _marks(root: Path, path: Path, shared: frozenset[str]) -> tuple[Words, Words]:
     """Return the words that tell what kind of file `path` is: those in its folders' names, and those in its own name.
 
     Words in `shared`, words for a split or for masks, and the numbers in the file's name are left out.
@@ -159,9 +154,9 @@ def _alike(root: Path, images: Sequence[Path], links: Sequence[Link]) -> Iterato
 
     Images are grouped by their ending, and by the recurring words in their paths that no mask's path has.
     """
-    of_masks = {word for _, mask in links for word in _words(root, mask)}
+    of_masks = {word for _, mask in links for word in word_set(root, mask)}
     half = len({scan.files[0] for scan, _ in links}) / 2
-    words = {path: _words(root, path) - of_masks for path in images}
+    words = {path: word_set(root, path) - of_masks for path in images}
     counts = Counter(word for own in words.values() for word in own)
     groups = defaultdict(list)
     for path, own in words.items():
@@ -177,7 +172,7 @@ def _competes(root: Path, image: Path, scan: Path, mask: Path) -> bool:
     """
     if folder_split(folders_of(root, image)) not in (None, folder_split(folders_of(root, mask))):
         return False
-    return is_named_scan(root, image) or not _words(root, scan) - _words(root, mask) <= _words(root, image)
+    return is_named_scan(root, image) or not word_set(root, scan) - word_set(root, mask) <= word_set(root, image)
 
 
 def _has_size_of_mask(link: Link) -> bool:

@@ -12,11 +12,11 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description, parse_description
-from fedward_imaging.datasets.guessing.mask_content import kinds_of, mask_kinds
+from fedward_imaging.datasets.guessing.mask_content import kinds_of, masks_by_content
 from fedward_imaging.datasets.guessing.pairing import find_partners, loose_readings, without_other_masks
 from fedward_imaging.datasets.guessing.pattern_writing import checked_patterns, rough_pattern
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL
-from fedward_imaging.datasets.parsing.words import Words, path_words, pieces_of, relative_path
+from fedward_imaging.datasets.parsing.words import Words, all_words, path_words, pieces_of, relative_path
 from fedward_imaging.datasets.reading.case_list import with_mask_files
 from fedward_imaging.datasets.reading.conventions import is_named_mask, is_named_scan
 from fedward_imaging.datasets.reading.named_masks import is_modality
@@ -253,18 +253,13 @@ def _scan(path: Path) -> Case:
     return Case("", {UNNAMED_CHANNEL: Volume(path)}, None)
 
 
-def _words(base: Path, path: Path) -> Words:
-    folders, stem = path_words(base, path)
-    return folders + stem
-
-
 def _own_words(base: Path, pairs: Sequence[tuple[Path, Path]]) -> list[Words]:
     """Return for each pair of paths the words of the first path that do not identify the case.
 
     A word or number identifies the case if the second path has it too, and the same is true at that position in all
     other pairs whose paths have as many words. So the number of observer 1 is kept even in case 1.
     """
-    rows = [(_words(base, path), _words(base, partner)) for path, partner in pairs]
+    rows = [(all_words(base, path), all_words(base, partner)) for path, partner in pairs]
     own_places = {
         (len(words), len(partner), place, piece.isdecimal())
         for words, partner in rows
@@ -293,5 +288,5 @@ def likely_masks(base: Path, images: Sequence[Path]) -> list[Path]:
     The result is empty if all images would be masks.
     """
     named = [path for path in images if is_named_mask(base, path)]
-    masks = named or sorted(chain.from_iterable(mask_kinds(base, images)))
+    masks = named or sorted(masks_by_content(base, images))
     return masks if len(masks) < len(images) else []

@@ -98,6 +98,7 @@ class Dataset:
         if selection.may_lack_channels:
             self.table = with_incomplete_cases(self.table, self.channels)
         self._patients = case_patients(self.table, data)
+        # The opt-outs are searched afresh, because the snapshot can be minutes old, and lacks hidden files.
         self.enrolment = Enrolment(
             found.root, has_test=bool(data.test_share), is_external=selection.is_external, is_fold=bool(data.fold)
         )

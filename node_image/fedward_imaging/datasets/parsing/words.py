@@ -52,6 +52,17 @@ def path_words(root: Path, path: Path) -> tuple[Words, Words]:
     return folders, words_of(stem_of(path.name))
 
 
+def all_words(root: Path, path: Path) -> Words:
+    """Return the words of a file's folders, followed by those of its name without the ending."""
+    folders, stem = path_words(root, path)
+    return folders + stem
+
+
+def word_set(root: Path, path: Path) -> frozenset[str]:
+    """Return `all_words` without their order."""
+    return frozenset(all_words(root, path))
+
+
 def mentions(root: Path, path: Path, text: str) -> bool:
     """Return whether the words of `text` occur in a row in a file's path below `root`, including its ending."""
     folders, _ = path_words(root, path)

@@ -13,11 +13,11 @@ from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.parsing.documents import documents_among
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits import folder_splits
-from fedward_imaging.datasets.splits.given import Given, first_values
 from fedward_imaging.datasets.splits.lists.folds import choose_fold, lists_folds
 from fedward_imaging.datasets.splits.lists.objections import FOLDERS, Objections, names_of
 from fedward_imaging.datasets.splits.lists.search import Source, Verdict, find_sources, splits_by_case
 from fedward_imaging.datasets.tables.columns import has_column
+from fedward_imaging.datasets.tables.given import Given, first_values
 from fedward_imaging.datasets.tables.table_search import declared_tables, table_in
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError

@@ -15,8 +15,8 @@ from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits import patient_folders
-from fedward_imaging.datasets.splits.given import Given, first_values
 from fedward_imaging.datasets.splits.patients import group_cases, match_given, merge_patients, with_common_patients
+from fedward_imaging.datasets.tables.given import Given, first_values
 from fedward_imaging.datasets.tables.rows import Authority, Rows
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.findings import Code, SiteFinding, finding_about
@@ -104,7 +104,7 @@ def find_patients(
     """
     description = snapshot.description
     of_classes, beside, of_studies = (
-        [Given(each.source, each.values) for each in rows.patients if each.authority is authority]
+        [each for each in rows.patients if each.authority is authority]
         for authority in (Authority.CLASSES, Authority.BESIDE, Authority.STUDY)
     )
     distinct_by = DESCRIPTION if description.has_distinct_patients else ""

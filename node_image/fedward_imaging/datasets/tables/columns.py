@@ -45,6 +45,11 @@ def is_identifier(name: str) -> bool:
     return is_usual or bool(re.search(r"([\W_](?i:u?id)|[a-z](U?ID|Id))s?$", name))
 
 
+def has_patient_column(headings: Sequence[str]) -> bool:
+    """Return whether one of a table's headings stands for patients."""
+    return any(has_role(name, PATIENT) for name in headings)
+
+
 def columns_with(table: Table, role: re.Pattern[str]) -> list[int]:
     """Return the positions of the columns whose heading fits `role`, such as the pattern of headings for patients."""
     return [index for index, name in enumerate(table.columns) if has_role(name, role)]

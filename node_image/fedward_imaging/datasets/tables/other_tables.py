@@ -15,11 +15,10 @@ from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError
 from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_imaging.datasets.tables.rows import Authority, Rows, Stated
+from fedward_imaging.datasets.tables.rows import Authority, Rows, TablePatients
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
 from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.reasons import RefusedError
 
@@ -66,7 +65,7 @@ def read_without_labels(snapshot: Snapshot, cases: Sequence[Case]) -> Rows:
     rows = _read_first_about_scans(candidates, index, description, may_name_few=candidates.are_chosen)
     used = {table.path for table in rows.tables.read} if rows.patients else set()
     has_patients = any(case.patient for case in rows.cases)
-    stated: list[Stated[str]] = []
+    stated: list[TablePatients] = []
     findings = list(rows.findings)
     for table in (table for table in candidates.tables if table.path not in used):
         try:
@@ -90,7 +89,7 @@ def read_beside_classes(snapshot: Snapshot, rows: Rows, candidates: Candidates) 
     own = {table.path for table in rows.tables.read}
     index = RowIndex(snapshot.root, rows.cases)
     use = rows.tables
-    declared: list[Stated[str]] = []
+    declared: list[TablePatients] = []
     table_patients: dict[int, str] = {}
     suspicions: list[Suspicion] = []
     faults: list[RefusedError] = []
@@ -112,7 +111,7 @@ def read_beside_classes(snapshot: Snapshot, rows: Rows, candidates: Candidates) 
             use = replace(use, of_patients=(*use.of_patients, table.path))
         elif not index.has_patients:
             suspicions += _suspicions_in(reading)
-    faults += [fault for fault in candidates.faults if _has_patient_column(fault.columns)]
+    faults += [fault for fault in candidates.faults if columns.has_patient_column(fault.columns)]
     lost = dict.fromkeys(map(lost_patients_finding, [] if declared or index.has_patients else faults))
     return replace(
         rows,
@@ -142,7 +141,7 @@ def _read_first_about_scans(
     candidates: Candidates, index: RowIndex, description: Description, *, may_name_few: bool
 ) -> Rows:
     """Return the rows of the first table that names most scans, or else only the patients that any table has."""
-    faults: list[RefusedError] = [fault for fault in candidates.faults if _has_patient_column(fault.columns)]
+    faults: list[RefusedError] = [fault for fault in candidates.faults if columns.has_patient_column(fault.columns)]
     table_patients: dict[int, str] = {}
     found = None
     for tables in _choices(candidates, index.root):
@@ -181,15 +180,15 @@ def _choices(candidates: Candidates, root: Path) -> Iterator[Sequence[Table]]:
     yield from ([table] for table in candidates.tables)
 
 
-def _merged(statements: Sequence[Stated[str]], cases: int) -> list[Stated[str]]:
+def _merged(statements: Sequence[TablePatients], cases: int) -> list[TablePatients]:
     """Make one statement of successive small ones about different cases, as when each patient has a table."""
-    merged: list[Stated[str]] = []
+    merged: list[TablePatients] = []
     values: dict[tuple[str, tuple[Path, ...]], str] = {}
     for stated in statements:
         is_small = 2 * len(stated.values) <= cases
         if is_small and values and merged[-1].authority is stated.authority and values.keys().isdisjoint(stated.values):
             values.update(stated.values)
-            merged[-1] = Stated("several tables", stated.authority, values)
+            merged[-1] = TablePatients("several tables", values, stated.authority)
         else:
             values = dict(stated.values) if is_small else {}
             merged.append(stated)
@@ -200,13 +199,9 @@ def _with_table_patients(cases: Sequence[Case], patients: Mapping[int, str]) -> 
     return [replace(case, table_patient=patients[at]) if at in patients else case for at, case in enumerate(cases)]
 
 
-def _has_patient_column(headings: Sequence[str]) -> bool:
-    return any(has_role(name, PATIENT) for name in headings)
-
-
 def _has_lost_patients(table: Table, index: RowIndex, refused: RefusedError) -> bool:
     """Return whether a table that cannot be used names scans and has patients."""
-    if isinstance(refused, NoScanNamedError) or not _has_patient_column(table.columns):
+    if isinstance(refused, NoScanNamedError) or not columns.has_patient_column(table.columns):
         return False
     return any(index.find(cell) for row in table.rows for cell in row.cells)
 

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
-from pathlib import Path
-from typing import Generic, TypeVar
 
 from fedward_imaging.datasets.case_table import Suspicion, TableUse
 from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.tables.given import Given
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.findings import SiteFinding
 from fedward_protocol.splits import Split
 
-_Value = TypeVar("_Value", bound=str)
-
 
 class Authority(IntEnum):
-    """How surely a table is meant to give the patients or the split."""
+    """How surely a table is meant to give the patients."""
 
     STUDY = auto()
     """It has no column of patients, but a row covers several scans, which therefore stay together."""
@@ -29,21 +26,10 @@ class Authority(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Stated(Generic[_Value]):
-    """The patients, or the splits, that tables give some cases. `source` names the tables."""
+class TablePatients(Given[str]):
+    """The patients that tables give some cases."""
 
-    source: str
     authority: Authority
-    values: Mapping[tuple[str, tuple[Path, ...]], _Value]
-
-    @classmethod
-    def about(cls, source: str, authority: Authority, values: Iterable[tuple[Case, _Value]]) -> Stated[_Value] | None:
-        """Return the statement, or None if it covers no case."""
-        by_case = {(case.name, case.image_files): value for case, value in values}
-        return cls(source, authority, by_case) if by_case else None
-
-    def of(self, case: Case) -> _Value | None:
-        return self.values.get((case.name, case.image_files))
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,8 +51,8 @@ class Rows:
     tables: TableUse = field(default_factory=TableUse)
     targets: Wanted = field(default_factory=dict)
     classes_source: str = ""
-    patients: tuple[Stated[str], ...] = ()
-    split: Stated[Split] | None = None
+    patients: tuple[TablePatients, ...] = ()
+    split: Given[Split] | None = None
     patient_folders: Sequence[str | None] = ()
     suspicions: tuple[Suspicion, ...] = ()
     findings: tuple[SiteFinding, ...] = ()

@@ -25,6 +25,7 @@ from fedward_imaging.datasets.tables.finding_lists import (
     listed_targets,
     with_finding_columns,
 )
+from fedward_imaging.datasets.tables.given import Given
 from fedward_imaging.datasets.tables.label_table import (
     Joined,
     Layout,
@@ -34,7 +35,7 @@ from fedward_imaging.datasets.tables.label_table import (
     possible_targets,
 )
 from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_imaging.datasets.tables.rows import Authority, Rows, Stated
+from fedward_imaging.datasets.tables.rows import Authority, Rows, TablePatients
 from fedward_imaging.datasets.tables.selected_scans import RowSelection, quoted
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split
 from fedward_imaging.datasets.tables.unused_columns import (
@@ -69,8 +70,8 @@ class Reading:
     use: TableUse
     source: str = ""
     selects: bool = False
-    patients: tuple[Stated[str], ...] = ()
-    split: Stated[Split] | None = None
+    patients: tuple[TablePatients, ...] = ()
+    split: Given[Split] | None = None
     suspicions: tuple[Suspicion, ...] = ()
     findings: tuple[SiteFinding, ...] = ()
 
@@ -207,18 +208,18 @@ def _described_once(parts: Sequence[Joined], tables: Sequence[Table], descriptio
     return dict(sorted(described.items()))
 
 
-def _statements(reading: Reading, source: str) -> tuple[tuple[Stated[str], ...], Stated[Split] | None]:
+def _statements(reading: Reading, source: str) -> tuple[tuple[TablePatients, ...], Given[Split] | None]:
     """Return the patients and the splits that the tables add to those which the scans had before."""
     pairs = [(case, reading.index.scans[position]) for position, case in reading.described.items()]
     pairs += [(case, Case("", {}, None)) for case in reading.strays]
-    authority = Authority.CLASSES if reading.wanted else Authority.BESIDE
-    patients = Stated.about(
-        source,
-        authority if "patients" in reading.use.columns else Authority.STUDY,
-        [(case, case.patient) for case, scan in pairs if case.patient and case.patient != scan.patient],
-    )
-    split = Stated.about(source, authority, [(case, case.split) for case, scan in pairs if case.split != scan.split])
-    return (patients,) if patients else (), split
+    cases = [case for case, _ in pairs]
+    patients = Given.by(source, cases, [case.patient if case.patient != scan.patient else None for case, scan in pairs])
+    split = Given.by(source, cases, [case.split if case.split != scan.split else None for case, scan in pairs])
+    authority = Authority.STUDY
+    if "patients" in reading.use.columns:
+        authority = Authority.CLASSES if reading.wanted else Authority.BESIDE
+    stated = (TablePatients(source, patients.values, authority),) if patients.values else ()
+    return stated, split if split.values else None
 
 
 def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Apply split.json or dataset.json to cases that the caller has found. `declared` has the rule for all sources."""
+"""Find the test scans that dataset.json lists, if another layout than the Decathlon's gives the cases."""
 
 from __future__ import annotations
 
@@ -11,16 +11,17 @@ from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import LISTED_FORMATS, Case
-from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Description, invalid
+from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, invalid
 from fedward_imaging.datasets.names import CaseNames, plain_channel, stem_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.splits import Split
 
 
-def with_test_scans(table: CaseTable, description: Description) -> CaseTable:
+def with_test_scans(table: CaseTable) -> CaseTable:
     """Add the test scans without labels that dataset.json lists, so that their patients are not trained on."""
     if table.format in LISTED_FORMATS:
         return table
+    description = table.description
     document = description.document
     for key in (Split.TRAINING, *VALIDATION_KEYS, *TEST_KEYS):
         if not isinstance(document.get(key) or [], list):
