@@ -56,6 +56,19 @@ def by_split(pairs):
     return splits
 
 
+def test_the_split_before_reading_is_that_of_the_checked_scans(root):
+    declare(root, validation=[], test=[])
+    dataset = open_dataset(root, Selection(Data(**DATA)))
+    checked = dataset.check(scan_reader(dataset.channels, lambda *_: None))
+    expected = by_split((each.case.name, each.split) for each in checked.used)
+    assert set(expected) == {"training", "validation", "test"}
+    assert set().union(*expected.values()) == set(CASES) - OPTED_OUT - {SET_ASIDE}
+
+    for path in root.glob("*/*.nii.gz"):
+        path.write_bytes(b"")
+    assert by_split((each.case.name, each.split) for each in dataset.draw_unread().used) == expected
+
+
 def declarations(root):
     declared = open_dataset(root, Selection.for_check()).declared()
     return by_split((each.name, each.split) for each in declared if each.split.is_used and not each.exclusion)
