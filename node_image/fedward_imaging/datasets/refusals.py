@@ -6,7 +6,6 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from pathlib import Path
 from typing import Any
 
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
@@ -52,14 +51,12 @@ class OfferedDescription:
     Attributes:
         cases: the number of cases that the description gives; 0 if it has not been tried.
         unlabelled: the number of further scans that have no mask.
-        sample: the files of a few of the cases.
     """
 
     meaning: str
     fields: Mapping[str, Any]
     cases: int = 0
     unlabelled: int = 0
-    sample: tuple[Path, ...] = ()
 
     def __str__(self) -> str:
         further = f", and {self.unlabelled} scans without a mask" if self.unlabelled else ""
@@ -72,6 +69,7 @@ class UndescribedError(ExplainedError):
 
     Attributes:
         has_masks: the folder evidently contains masks.
+        further: offers that follow the suggested ones in `choices`.
     """
 
     def __init__(
@@ -86,12 +84,8 @@ class UndescribedError(ExplainedError):
         site_remedy = "choose one of the lines in braces below, and put it into a file dataset.json in the folder:"
         super().__init__(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, advice + remedy, advice + site_remedy)
         self.has_masks = has_masks
+        self.further: list[OfferedDescription] = []
         self._suggest = suggest
-
-    def narrow(self, select: Callable[[Iterable[OfferedDescription]], Iterable[OfferedDescription]]) -> None:
-        """Filter the dataset.json contents that this error suggests. `select` runs only when `choices` is read."""
-        suggest = self._suggest
-        self._suggest = lambda: select(suggest())
 
     @cached_property
     def choices(self) -> list[OfferedDescription]:
@@ -99,7 +93,7 @@ class UndescribedError(ExplainedError):
 
         They are worked out only when this is read, because that takes time.
         """
-        return list(self._suggest())
+        return [*self._suggest(), *self.further]
 
 
 def at_site(refused: RefusedError) -> RefusedError:

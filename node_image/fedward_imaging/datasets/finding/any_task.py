@@ -144,8 +144,7 @@ def _are_folders_classes(table: CaseTable, refusal: RefusedError | None, *, has_
         return not _has_class_of_masks(table, refusal)
     # Beside masks, folders may as well hold patients, modalities, or versions of the same scans.
     if isinstance(refusal, UndescribedError):
-        as_classes = OfferedDescription("no masks, if the folders are classes", {"targets": [FOLDER_TARGET]})
-        refusal.narrow(lambda choices: [*choices, as_classes])
+        refusal.further.append(OfferedDescription("no masks, if the folders are classes", {"targets": [FOLDER_TARGET]}))
     return False
 
 

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
-from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import LISTED_FORMATS, MASKS_FORMAT, Labels
@@ -17,7 +14,6 @@ from fedward_imaging.datasets.finding.healthy_cohorts import without_doubtful_he
 from fedward_imaging.datasets.guessing import rivals
 from fedward_imaging.datasets.guessing.proposing import guess_description, no_case_found
 from fedward_imaging.datasets.guessing.suggestions import Suggestions, likely_masks
-from fedward_imaging.datasets.guessing.trials import usable_choices
 from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.parsing.files import versions
 from fedward_imaging.datasets.reading.automatic_labels import automatic_label_notices
@@ -28,7 +24,6 @@ from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.regions import RELEASES, painting_order, share_values
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.listed_test_scans import with_test_scans
-from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
@@ -46,17 +41,7 @@ def _find_masked(snapshot: Snapshot) -> CaseTable:
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN with what was found instead, or LABEL_MISSING.
     """
-
-    def try_on(fields: Mapping[str, Any], sample: Sequence[Path]) -> CaseTable:
-        documents = [path for path in snapshot.files if not ending_of(path.name)]
-        return _with_labels(_find_files(replace(snapshot, files=[*sample, *documents], layout="auto").assuming(fields)))
-
-    try:
-        table = _with_labels(_find_files(snapshot))
-    except UndescribedError as refused:
-        refused.narrow(lambda choices: usable_choices(choices, try_on))
-        raise
-    return without_doubtful_health(table)
+    return without_doubtful_health(_with_labels(_find_files(snapshot)))
 
 
 def _find_files(snapshot: Snapshot) -> CaseTable:

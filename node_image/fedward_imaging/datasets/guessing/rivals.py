@@ -64,12 +64,11 @@ def other_channels(table: CaseTable) -> list[OfferedDescription]:
     drawn = [case for case in table.cases if case.label or case.masks]
     if not drawn or len(table.channels) < 2 or all(map(is_modality, table.channels)):
         return []
-    sample = tuple(path for case in evenly(drawn, _SAMPLE) for path in case.files)
     meanings: dict[str, Sequence[str]] = {f'only the scans "{name}"': (name,) for name in table.channels}
     meanings["all scans as channels"] = table.channels
     unlabelled = len(table.cases) - len(drawn)
     return [
-        OfferedDescription(meaning, {"channel_names": list(channels)}, len(drawn), unlabelled, sample)
+        OfferedDescription(meaning, {"channel_names": list(channels)}, len(drawn), unlabelled)
         for meaning, channels in meanings.items()
     ]
 

@@ -25,7 +25,6 @@ from fedward_imaging.datasets.refusals import OfferedDescription
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patient_folders import are_collections, folders_at, grouping_folders, joining_level
 from fedward_imaging.io.formats import ending_of
-from fedward_imaging.samples import evenly
 from fedward_protocol.datasets.channels import channel_name
 
 Link = tuple[Case, Path]
@@ -36,7 +35,6 @@ WRITE_TABLE = OfferedDescription(
 )
 
 _LABEL_EACH = "a label for each kind of mask"
-_TRIED_CASES = 3
 _MAX_KINDS = 4
 """The most kinds of scans or masks that each get a description of their own."""
 
@@ -45,7 +43,7 @@ _MAX_KINDS = 4
 class Suggestions:
     """Builds alternative sets of dataset.json fields, called descriptions, for a folder whose layout is unclear.
 
-    Each description has been tried on the folder's files, unless the text that explains it says otherwise.
+    Each description has been tried on the folder's paths, unless the text that explains it says otherwise.
     """
 
     snapshot: Snapshot
@@ -167,10 +165,7 @@ class Suggestions:
         if fields := checked_patterns(self.snapshot, cases, joins_labels=joins_labels):
             found = described_cases(self.snapshot, parse_description(base, fields))
             unlabelled = len(without_unlabelled_splits(without_other_masks(base, found)).cases) - len(cases)
-            most = max(len(case.images) + len(case.masks) for case in cases)
-            complete = [case for case in cases if len(case.images) + len(case.masks) == most]
-            sample = tuple(path for case in evenly(complete, _TRIED_CASES) for path in case.files)
-            yield OfferedDescription(meaning, fields, len(cases), unlabelled, sample)
+            yield OfferedDescription(meaning, fields, len(cases), unlabelled)
 
     def _with_patients(self, cases: Sequence[Case]) -> Iterator[tuple[str, Sequence[Case]]]:
         """Yield the cases once for each folder level that may stand for patients, with those folders as patients.

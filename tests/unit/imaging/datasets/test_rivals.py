@@ -96,22 +96,16 @@ def test_offers_take_no_mask_for_a_scan_and_ask_which_folder_is_the_patient(tmp_
     assert [(len(each.cases), len({case.patient for case in each.cases})) for each in found] == [(12, 3), (12, 6)] * 4
 
 
-def test_a_description_without_a_usable_case_is_not_offered(tmp_path):
-    lay_out(tmp_path, "raw/{n}.png", "y/{n}.png")
-    for number in NUMBERS:
-        write(tmp_path / f"small/{number}.png", noise(str(number), (12, 16)))
-    assert list(offers(tmp_path)) == ['only the scans "raw"']
-
-
-def test_sequences_on_other_grids_are_offered_on_that_of_the_mask(tmp_path):
+def test_an_offer_of_sequences_on_other_grids_leads_to_resampling(tmp_path):
     for name in ("P10", "P11", "P12"):
         save(tmp_path / f"coarse/{name}.nii", noise(name, (6, 6, 12)), AFFINE @ np.diag([2, 2, 1, 1]))
         save(tmp_path / f"fine/{name}.nii", noise(name))
         save(tmp_path / f"masks/{name}.nii", boxes(1))
     with pytest.raises(UndescribedError) as refused:
         find_cases(tmp_path)
-    assert [each.fields.get("resampleTo") for each in refused.value.choices] == [None, "fine"]
-    declare(tmp_path, **refused.value.choices[1].fields)
+    declare(tmp_path, **refused.value.choices[-1].fields)
+    assert "resampleTo" in warnings_of(tmp_path)["AffineMismatch"].remedy
+    declare(tmp_path, resampleTo="fine")
     assert survey(tmp_path).inspection.complete == 3
 
 
