@@ -1,10 +1,9 @@
 """Open, check and split a dataset in one call, by the steps of a built-in task."""
 
-from fedward_imaging.datasets.checking.checks import check
+from fedward_imaging.datasets import Selection, wanted_channels
+from fedward_imaging.datasets.checking import check
 from fedward_imaging.datasets.job_cases import cases_of_job
-from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.tasks import TASKS
 
 

@@ -14,10 +14,8 @@ from tests.unit.imaging.datasets.sites import declare, nnunet, split_of
 
 from fedward_cli.data.copies import changed_sources, check_copies, sources_of
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.cases import Checked
+from fedward_imaging.datasets import Checked, Selection, record_folder
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.record_location import record_folder
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import RECORD_VARIABLE
 from fedward_protocol.plan import Data, Fold

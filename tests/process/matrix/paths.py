@@ -27,7 +27,7 @@ from fedward_cli.folders.run_cohorts import cohort_of, key_file
 from fedward_cli.jobs.site_data import near_copies_of_program, survey_sites
 from fedward_cli.local.request import Request
 from fedward_cli.main import app
-from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets import Selection
 from fedward_protocol.datasets.enrolment import EarlierCases
 from fedward_protocol.splits import USED_SPLITS
 

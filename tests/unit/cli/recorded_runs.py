@@ -13,9 +13,9 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.folders.trained_model import lineage_of
 from fedward_cli.local.cohorts import ensure_key
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import write_file
 

@@ -7,8 +7,8 @@ from tests.unit.imaging.survey.sites import describe, save
 
 from fedward_imaging.damage.faults import Fault
 from fedward_imaging.damage.missing_slices import FieldOfView
-from fedward_imaging.datasets.cases import Volume
-from fedward_imaging.datasets.checking.shades import numbers_of
+from fedward_imaging.datasets import Volume
+from fedward_imaging.datasets.checking import numbers_of
 from fedward_imaging.io.reading import read_file
 from fedward_imaging.survey import survey
 from fedward_imaging.training.plausibility import unlike_training

@@ -11,7 +11,7 @@ from PIL import Image
 from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_dataset
 
-from fedward_imaging.datasets.checking.checks import check
+from fedward_imaging.datasets.checking import check
 from fedward_imaging.io.reading import read_file, read_grid
 from fedward_imaging.memory import LIMIT, Budget, memory_budget, memory_limit
 from fedward_protocol.reasons import RefusedError

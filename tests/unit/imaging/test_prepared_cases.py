@@ -9,9 +9,9 @@ from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_
 
 from fedward_autoconfig.footprint import Footprint
 from fedward_imaging import memory
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.training.cache import LIMIT, Cache
 from fedward_imaging.training.case_files import FOLDER
 from fedward_protocol.datasets import enrolment

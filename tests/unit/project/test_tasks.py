@@ -10,8 +10,8 @@ from tests.releases import ROOT
 from fedward_autoconfig.tasks import rules_of
 from fedward_cli.records import Result
 from fedward_cli.tasks import commands_for
+from fedward_imaging.datasets import Snapshot
 from fedward_imaging.datasets.finding.tasks import find_labelled
-from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import TASKS
 

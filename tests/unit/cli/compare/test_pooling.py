@@ -14,9 +14,9 @@ from fedward.job_file import Job
 from fedward_cli.data.pooling import Member, members_of, write_pool
 from fedward_cli.errors import InputError
 from fedward_cli.folders.synthetic import is_synthetic, mark_synthetic
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import find_labels
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.job_columns import read_subgroups
+from fedward_imaging.datasets.views import read_subgroups
 from fedward_imaging.programs.cases import load_cases
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report

@@ -12,7 +12,7 @@ from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.jobs.site_data import check_command
-from fedward_imaging.datasets.views.model_names import compare_with_model
+from fedward_imaging.datasets.views import compare_with_model
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 

@@ -12,11 +12,10 @@ from tests.unit.imaging.datasets.documented_forms import FORMS
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.cases import Exclusion
+from fedward_imaging.datasets import Exclusion, Selection
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.job_columns import read_column
-from fedward_imaging.datasets.writing.case_file import case_file_of
+from fedward_imaging.datasets.views import read_column
+from fedward_imaging.datasets.writing import case_file_of
 from fedward_protocol.findings import Code
 from fedward_protocol.reasons import RefusedError
 

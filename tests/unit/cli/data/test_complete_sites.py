@@ -9,9 +9,9 @@ from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet, write
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.job_columns import read_subgroups
+from fedward_imaging.datasets.views import read_subgroups
 from fedward_protocol.plan import Data
 
 

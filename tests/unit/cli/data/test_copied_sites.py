@@ -17,8 +17,8 @@ from fedward_cli.local.compare.comparing import compare
 from fedward_cli.local.compare.variants import choose_variants, parse_variants
 from fedward_cli.local.request import Request
 from fedward_cli.terminal.view import View
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.selection import Selection
 
 NAMES = [f"case{number:03}" for number in range(12)]
 TRAINING, TEST = NAMES[:8], NAMES[8:]

@@ -17,7 +17,7 @@ from tests.unit.imaging.survey.sites import NAMES, brats, ct, describe, liver, m
 
 from fedward_cli.data.split import split_dataset
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.survey import survey
 
 

@@ -15,7 +15,7 @@ from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.local.plan import caveats
 from fedward_cli.local.request import Request
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
 from fedward_operator.site.inspection import decide

@@ -8,9 +8,9 @@ from tests.unit.imaging.datasets.documented_forms import FORMS
 from fedward_cli.data.split import split_dataset
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.local.request import Request
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.findings import Code
 
 

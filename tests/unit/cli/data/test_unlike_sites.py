@@ -15,7 +15,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.site_folders import sites_in
 from fedward_cli.local.request import Request
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets import Case
 
 
 def column(folder, name):

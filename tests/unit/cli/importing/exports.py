@@ -5,7 +5,7 @@ import numpy as np
 from hack.dicom_files import write_rtstruct, write_series
 from tests.unit.imaging.datasets.found import find_cases
 
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 
 SHAPE = (12, 10, 5)
 AFFINE = np.array([[1.5, 0, 0, -7], [0, 2, 0, 3], [0, 0, 3, 40], [0, 0, 0, 1]])

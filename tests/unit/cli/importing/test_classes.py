@@ -6,7 +6,7 @@ import pytest
 from tests.unit.cli.importing.exports import LIVER, contents, write_study
 from tests.unit.imaging.datasets.found import find_classified
 
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 
 
 @pytest.fixture

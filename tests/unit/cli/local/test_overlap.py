@@ -21,7 +21,7 @@ from fedward_cli.local.overlap import Gap, overlap_with_ancestors, overlap_withi
 from fedward_cli.local.overlap_warnings import scored_after_training
 from fedward_cli.local.seen_cases import leave_out_seen_cases
 from fedward_cli.records import Result
-from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets import Selection
 from fedward_protocol.datasets.enrolment import CohortFolder
 
 SPLIT = {"training": ["ann", "bob", "cyd"], "validation": ["dan", "eve"], "test": ["fay"]}

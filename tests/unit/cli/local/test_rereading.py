@@ -17,9 +17,9 @@ from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.outdated import changed_sites, reading_data
 from fedward_cli.local.request import Request
 from fedward_cli.records import RESULT, write_record
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.enrolment import CohortFolder
 
 PROGRAM = "import fedward\nfederation = fedward.connect({})\ncases = federation.cases()\n"

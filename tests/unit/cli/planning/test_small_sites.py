@@ -14,8 +14,8 @@ from fedward_cli.local.plan import plan_summary
 from fedward_cli.local.request import Request
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_operator.api.job import Resources
 from fedward_operator.api.policy_status import InspectedDataset
 

@@ -9,7 +9,7 @@ from tests.unit.imaging.datasets.found import find_cases
 
 from fedward_cli.errors import InputError
 from fedward_cli.prediction.lesion_masks import LesionMasks
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.guessing.scan_groups import group_scans
 from fedward_protocol.reasons import RefusedError
 

@@ -27,7 +27,7 @@ from fedward_cli.report import label_check, write_report
 from fedward_cli.report.comparison import RunComparison
 from fedward_cli.study.pages import as_html
 from fedward_cli.study.review import review
-from fedward_imaging.datasets.checking.scans import Images
+from fedward_imaging.datasets.checking import Images
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.outlines import as_jpeg, colour
 from fedward_node.gateway.audit_log.audit import AuditLog

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import numpy as np
 from tests.unit.imaging.classification.factories import DIAGNOSIS, SHAPE, classifier_plan
 
-from fedward_imaging.datasets.views.classified_cases import Example
+from fedward_imaging.datasets.views import Example
 
 
 def volumes_with_a_finding(count):

@@ -11,8 +11,8 @@ from tests.unit.imaging.classification.factories import classifier_plan
 from fedward_imaging.classification.lesion_window import read_window
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
 from fedward_imaging.damage.faults import Fault
-from fedward_imaging.datasets.cases import Case, LesionLabels, Volume
-from fedward_imaging.datasets.checking.scans import read_lesion
+from fedward_imaging.datasets import Case, LesionLabels, Volume
+from fedward_imaging.datasets.checking import read_lesion
 from fedward_imaging.datasets.inputs import masks_without_scans
 from fedward_imaging.training.plausibility import unlike_training
 

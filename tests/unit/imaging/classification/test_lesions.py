@@ -13,9 +13,9 @@ from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.heat_maps import heat_map
 from fedward_imaging.classification.lesion_crop import crop_around
 from fedward_imaging.classification.pictures import crop_of_lesion, pictures_of_scan
-from fedward_imaging.datasets.checking.lesion_box import largest_lesion
+from fedward_imaging.datasets import Selection
+from fedward_imaging.datasets.checking import largest_lesion
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.members import checked_candidate
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError

@@ -12,10 +12,8 @@ from tests.unit.imaging.classification.fine_tuning import a_task, fine_tuning_pl
 from fedward_cli.prediction.dicom_inputs import find_dicom
 from fedward_cli.prediction.dicom_results import as_files
 from fedward_imaging.classification.logistic import UNKNOWN, log_losses
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.checking.scans import read_case, read_images
-from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets import Case, CaseTable, Snapshot, Volume
+from fedward_imaging.datasets.checking import read_case, read_images
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = pytest.mark.torch

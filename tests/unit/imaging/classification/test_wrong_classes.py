@@ -7,7 +7,7 @@ from tests.unit.imaging.classification.factories import classifier_plan
 
 from fedward_imaging.classification.label_check import check_classes
 from fedward_imaging.datasets.job_cases import Listed
-from fedward_imaging.datasets.views.classified_cases import Example
+from fedward_imaging.datasets.views import Example
 
 pytestmark = pytest.mark.torch
 

@@ -3,7 +3,7 @@
 import sqlite3
 from contextlib import closing
 
-from fedward_imaging.datasets.record_location import record_folder
+from fedward_imaging.datasets import record_folder
 
 
 def entries(root):

@@ -1,7 +1,7 @@
 """Open a folder for a task, and return its table of cases."""
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.plan import Data
 from fedward_protocol.tasks import TASKS
 

@@ -5,7 +5,7 @@ import pytest
 from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import declare, write
 
-from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets import UndescribedError
 from fedward_imaging.survey import survey
 
 NUMBERS = range(10, 22)

@@ -9,7 +9,7 @@ from PIL import Image
 from tests.loading import load
 from tests.unit.imaging.datasets.found import find_cases
 
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.regions import region_codes, region_names
 from fedward_protocol.plan import Data
 

@@ -16,10 +16,9 @@ from tests.unit.imaging.opened_files import opened_pictures
 from fedward_cli.data.pooling import write_pool
 from fedward_cli.data.split import split_dataset
 from fedward_cli.study.checked_records import local_records
+from fedward_imaging.datasets import Selection, record_folder
 from fedward_imaging.datasets.checking.cache.entries import record_in_memory
 from fedward_imaging.datasets.opening import open_dataset, recorded_reader, scan_reader
-from fedward_imaging.datasets.record_location import record_folder
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_node.trainer.launch import program_environment
 from fedward_protocol.datasets.inspection import RECORD_VARIABLE

@@ -6,10 +6,10 @@ import pytest
 from nibabel.eulerangles import euler2mat
 from tests.unit.imaging.datasets.sites import declare, save
 
-from fedward_imaging.datasets.checking.scans import read_images
+from fedward_imaging.datasets import Selection
+from fedward_imaging.datasets.checking import read_images
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.reasons import Reason, RefusedError
 
 

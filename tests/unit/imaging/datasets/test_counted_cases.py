@@ -4,7 +4,7 @@ import pytest
 from bench.reading import load_checked_examples
 from tests.unit.imaging.datasets.classified_sites import site
 
-from fedward_imaging.datasets.checking.checks import check
+from fedward_imaging.datasets.checking import check
 from fedward_protocol.plan import Data
 
 

@@ -23,11 +23,10 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import opt_out_findings
 from fedward_cli.main import app
+from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
 from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError

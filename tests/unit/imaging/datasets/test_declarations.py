@@ -10,10 +10,11 @@ from tests.loading import load
 from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
 
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.splits.patients import case_patients, group_cases
+from fedward_imaging.datasets import Case
+from fedward_imaging.datasets.splits.patients import case_patients
 from fedward_imaging.datasets.splits.visits import suspected_visits
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
+from fedward_imaging.datasets.writing import group_cases
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.plan import Data

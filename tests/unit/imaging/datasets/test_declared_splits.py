@@ -13,9 +13,8 @@ import pytest
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, noise, save, split_of
 
+from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from tests.unit.imaging.datasets.documented_forms import FORMS
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
 
 
 def table_of(root, targets):

@@ -16,10 +16,9 @@ from typer.testing import CliRunner
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset
 from fedward_cli.main import app
-from fedward_imaging.datasets.cases import Exclusion
+from fedward_imaging.datasets import Exclusion, Selection
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
 from fedward_imaging.programs.cases import load_cases
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError

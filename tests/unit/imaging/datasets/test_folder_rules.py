@@ -8,7 +8,7 @@ from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, warnings_
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet, split_of
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets import explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

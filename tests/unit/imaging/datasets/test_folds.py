@@ -6,8 +6,8 @@ from itertools import combinations
 import pytest
 from tests.unit.imaging.datasets.sites import nnunet, split_of
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.split import split_cases
 from fedward_protocol.plan import Data, Fold
 from fedward_protocol.splits import DrawSettings, Folds, Split, draw, reserve_for_test, validation_patients

@@ -10,7 +10,7 @@ from tests.unit.imaging.datasets.found import find_any, find_classified
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets import explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

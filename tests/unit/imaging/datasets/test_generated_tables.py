@@ -14,8 +14,8 @@ import pytest
 from tests.unit.imaging.datasets.paired_files import drawing
 from tests.unit.imaging.datasets.sites import declare, write
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import SEGMENTATION
 

@@ -6,9 +6,8 @@ from tests.unit.imaging.datasets.sites import declare, nnunet
 from typer.testing import CliRunner
 
 from fedward_cli.main import app
+from fedward_imaging.datasets import Selection, at_site
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.refusals import at_site
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.reasons import Reason, RefusedError
 
 ILL = range(10, 14)

@@ -7,7 +7,7 @@ from PIL import Image
 from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
 
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets import explain
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError

@@ -23,7 +23,7 @@ from tests.unit.imaging.datasets.sites import (
     warnings_of,
 )
 
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.datasets.regions import undrawn_regions
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError

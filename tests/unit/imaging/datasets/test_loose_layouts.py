@@ -7,7 +7,7 @@ from tests.unit.imaging.datasets.found import find_any, find_cases, find_classif
 from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out, offers, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, write
 
-from fedward_imaging.datasets.refusals import UndescribedError, explain
+from fedward_imaging.datasets import UndescribedError, explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

@@ -7,9 +7,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, Obstacle, Report

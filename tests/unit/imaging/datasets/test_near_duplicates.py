@@ -15,12 +15,10 @@ from tests.unit.imaging.datasets.repeated_scans import (
     write_pictures,
 )
 
-from fedward_imaging.datasets.checking.near_duplicates.cases import search_once
-from fedward_imaging.datasets.checking.near_duplicates.search import find_near_copies, groups_of
-from fedward_imaging.datasets.checking.near_duplicates.signatures import signature_of
+from fedward_imaging.datasets import Selection
+from fedward_imaging.datasets.checking import find_near_copies, groups_of, search_once, signature_of
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.selection import Selection
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.plan import Data
 

@@ -6,9 +6,9 @@ from PIL import Image
 from tests.process.in_process import fedward
 from tests.unit.imaging.datasets.classified_sites import site
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import case_reader, open_dataset
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.classified_cases import examples_of_job
+from fedward_imaging.datasets.views import examples_of_job
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 

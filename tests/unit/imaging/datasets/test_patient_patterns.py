@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedward_imaging.datasets.parsing.patient_patterns import PatientPatternError, check_pattern, find_patient
+from fedward_imaging.datasets import PatientPatternError, check_pattern, find_patient
 
 PATTERNS = [
     "^(P[0-9]+)",

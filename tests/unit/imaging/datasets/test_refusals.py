@@ -4,7 +4,7 @@ import pytest
 from tests.unit.imaging.datasets.sites import nnunet
 
 from fedward_cli.data.check import check_folders
-from fedward_imaging.datasets.description import parse_description
+from fedward_imaging.datasets import parse_description
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 

@@ -9,7 +9,7 @@ from tests.unit.imaging.datasets.sites import AFFINE, boxes, declare, noise, sav
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.split import split_dataset
 from fedward_cli.data.text import check_text
-from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets import UndescribedError
 from fedward_imaging.datasets.splits.patients import patient_sources
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data

@@ -8,7 +8,7 @@ from tests.unit.imaging.datasets.found import find_classified
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets import explain
 from fedward_protocol.reasons import RefusedError
 
 PATIENTS = ("P01", "P02", "P03")

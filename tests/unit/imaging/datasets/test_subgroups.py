@@ -5,7 +5,7 @@ import json
 import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures
 
-from fedward_imaging.datasets.views.job_columns import read_subgroups
+from fedward_imaging.datasets.views import read_subgroups
 from fedward_protocol.plan import Data, Target
 
 NAMES = ("007", "008", "010")

@@ -5,11 +5,10 @@ import json
 import pytest
 from PIL import Image
 
+from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.selection import Selection
-from fedward_imaging.datasets.views.traits import traits_of
+from fedward_imaging.datasets.views import traits_of
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 

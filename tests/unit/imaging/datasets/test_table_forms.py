@@ -8,7 +8,7 @@ from tests.unit.imaging.datasets.classified_sites import pictures, table
 from tests.unit.imaging.datasets.found import find_classified
 from tests.unit.imaging.datasets.sites import declare
 
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets import explain
 from fedward_protocol.reasons import RefusedError
 
 NUMBERS = range(12)

@@ -4,8 +4,8 @@ import pytest
 from tests.unit.imaging.datasets.paired_files import lay_out, warnings_of
 from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet
 
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.tasks import SEGMENTATION
 

@@ -10,7 +10,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.main import app
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import Reason, RefusedError
 

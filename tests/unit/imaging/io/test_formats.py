@@ -15,7 +15,7 @@ from PIL import Image
 from scipy.spatial.transform import Rotation
 from tests.unit.memory import peak_memory
 
-from fedward_imaging.datasets.checking.scans import read_images
+from fedward_imaging.datasets.checking import read_images
 from fedward_imaging.datasets.inputs import find_scans
 from fedward_imaging.io.reading import companions, read_file
 from fedward_imaging.io.writing import write_labels

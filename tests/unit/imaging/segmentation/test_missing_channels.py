@@ -9,7 +9,7 @@ from tests.unit.imaging.survey.sites import NAMES, brats, ct, describe, liver, s
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.checking.scans import read_images
+from fedward_imaging.datasets.checking import read_images
 from fedward_imaging.datasets.inputs import find_scans, with_incomplete_scans
 from fedward_imaging.segmentation.ablation import with_ablations
 from fedward_imaging.segmentation.cases import load_cases

@@ -9,7 +9,7 @@ from tests.unit.imaging.segmentation.crops import Crops
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network
 from tests.unit.imaging.survey.sites import describe, site
 
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, load_cases, original_parts
 from fedward_imaging.segmentation.inference import Segmentation
 from fedward_imaging.segmentation.label_check.comparison import compare

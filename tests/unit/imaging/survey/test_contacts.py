@@ -6,7 +6,7 @@ from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.imaging.segmentation.factories import a_plan
 from tests.unit.imaging.survey.sites import masks
 
-from fedward_imaging.datasets.checking.scans import read_case
+from fedward_imaging.datasets.checking import read_case
 from fedward_imaging.segmentation.cases import label_parts
 from fedward_imaging.survey import survey
 

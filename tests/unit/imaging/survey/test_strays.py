@@ -6,7 +6,7 @@ import pytest
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, nnunet, noise, save, warnings_of
 from tests.unit.imaging.segmentation.factories import a_plan
 
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

@@ -9,7 +9,7 @@ import pytest
 from tests.unit.imaging.survey.sites import NAMES, brats, liver, masks, site
 from tests.unit.memory import peak_memory
 
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
 from fedward_imaging.hounsfield import scale_of
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.comparison import compare_sites

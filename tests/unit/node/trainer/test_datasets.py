@@ -18,14 +18,12 @@ from tests.loading import load
 from tests.unit.imaging.datasets.found import find_cases
 from tests.unit.node.trainer import brats_folders as folders
 
-from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import Case, Checked, Volume
+from fedward_imaging.datasets import Case, CaseTable, Checked, Snapshot, Volume
 from fedward_imaging.datasets.regions import region_codes
-from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_imaging.datasets.splits.split import split_cases
 from fedward_imaging.datasets.splits.suspects import find_suspects
-from fedward_imaging.datasets.views.inspection import inspect
+from fedward_imaging.datasets.views import inspect
+from fedward_imaging.datasets.writing import group_cases
 from fedward_node.trainer.main import EXIT_REFUSED, main
 from fedward_protocol.datasets.inspection import LONGEST_REPORT, Inspection, Obstacle, Problem
 from fedward_protocol.plan import Data

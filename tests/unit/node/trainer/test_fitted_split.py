@@ -11,8 +11,8 @@ from tests.unit.node.factories import SITE, make_plan
 
 from fedward.job_file import Job
 from fedward.splits import place
+from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import open_dataset, scan_reader
-from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.inspection import Report

@@ -8,8 +8,8 @@ from tests.unit.node.scoring import new_job, noisy_of, released, trainers_evalua
 
 from fedward.scores import CaseScores
 from fedward_imaging.classification.scores import score_cases
-from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.views.classified_cases import Example
+from fedward_imaging.datasets import Case
+from fedward_imaging.datasets.views import Example
 from fedward_protocol.datasets.cohort import Changes, Cohort, Member
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.overall import WITHHELD
