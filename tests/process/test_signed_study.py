@@ -20,7 +20,7 @@ from fedward_cli.study.leaving import what_leaves
 from fedward_node.gateway.audit_log.audit import read_records
 from fedward_protocol.tensors import read_tensors
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.extended]
 
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
 RUN = (*FEDWARD, "run", cohort_program.__file__, "--site=north=north", "--test-fraction=0.2", "--out=out")

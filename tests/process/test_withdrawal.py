@@ -26,7 +26,12 @@ from fedward_protocol.kept_models import list_models
 from fedward_protocol.splits import validation_patients
 from fedward_protocol.tensors import read_tensors, write_tensors
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.extended,
+    pytest.mark.torch,
+    pytest.mark.usefixtures("classification_server"),
+]
 
 PATIENTS = {f"Patient{number:02}" for number in range(40)}
 VALIDATION = sorted(validation_patients(PATIENTS, PATIENTS, 0.3, 0))

@@ -25,6 +25,8 @@ from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Data
 
+pytestmark = pytest.mark.extended
+
 KEY = b"k" * 32
 NOISY_SCORES = "evaluation.noise.epsilon=8"
 

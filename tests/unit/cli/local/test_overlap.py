@@ -24,6 +24,8 @@ from fedward_cli.records import Result
 from fedward_imaging.datasets import Selection
 from fedward_protocol.datasets.enrolment import CohortFolder
 
+pytestmark = pytest.mark.extended
+
 SPLIT = {"training": ["ann", "bob", "cyd"], "validation": ["dan", "eve"], "test": ["fay"]}
 NAMES = [name for names in SPLIT.values() for name in names]
 HAS_TEST = {"testFraction": 0.2}

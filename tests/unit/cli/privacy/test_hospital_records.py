@@ -22,6 +22,8 @@ from fedward_operator import naming
 from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
 from fedward_protocol.plan import JobIdentity, Model, Script
 
+pytestmark = pytest.mark.extended
+
 KUBECTL = """
 import os, sys
 from pathlib import Path

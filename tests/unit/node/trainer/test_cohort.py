@@ -31,6 +31,8 @@ from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.wire import federation_pb2 as pb
 
+pytestmark = pytest.mark.extended
+
 NAMES = [f"Müller{number:02}" for number in range(25)]
 DATA = Data(dataset="brats", modalities=("CT",), test_fraction=0.2)
 MODEL = bytes(range(32))
