@@ -41,12 +41,13 @@ _RECIPE = (
     *("model.network.*", "model.trainable", "aggregation.*", "rounds.count", "rounds.patience", "rounds.deadlineS"),
     *("training.[!n]*", "evaluation.every", "evaluation.early", *_CLASS_SHARES),
 )
+_NOISY_SCORES = ("evaluation.noise.*", "evaluation.metric", "evaluation.direction", "sendsCountsAndSizes")
 MAY_DIFFER = {
     "policy": ("data.fitSplit", *_CLASS_SHARES),
     "secure": ("aggregation.secure", "training.weightCap"),
     "partial": ("privacy.filters*", "aggregation.serverLearningRate", "data.positiveShares.*", *_SCAN_STATISTICS),
     "noise": ("privacy.filters*", *_RECIPE),
-    "private": ("evaluation.noise.*", "evaluation.metric", "evaluation.direction", "data.validationFraction", *_RECIPE),
+    "private": (*_NOISY_SCORES, "data.validationFraction", *_RECIPE),
 }
 _HEAD_WITHOUT_SCORES = ("training.penalties", "rounds.count")
 """Without validation scores, a linear head fits one penalty instead of choosing among several."""
