@@ -198,7 +198,7 @@ class SpreadCells:
         return np.asarray(np.add.reduceat(of_bins, self._firsts))
 
     def mean_by_cell(self, of_bins: Floats) -> Floats:
-        return self.sum_by_cell(of_bins) / self.widths
+        return np.asarray(self.sum_by_cell(of_bins) / self.widths)
 
     def centred(self, of_bins: Floats) -> Floats:
         """Subtract its cell's mean from the value of each of `bins`."""
