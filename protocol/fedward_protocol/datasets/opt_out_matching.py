@@ -28,8 +28,10 @@ _FEW_PATIENTS = 10
 """The most patients that are left out for matching a fragment of a listed name. A commoner fragment names a study."""
 _WORD = re.compile(r"[^\W\d]{4,}")
 """A word that is long enough to be recognised despite a typing error, unlike the code of a site or a study."""
-_HASH = re.compile(r"(?=.*\d[a-f])p?[0-9a-f]{11,}")
+_HASH = re.compile(r"p?[0-9a-f]{11,}")
 """A pseudonym such as those of a DICOM import, which may lack one character. No two patients have similar ones."""
+_SCATTERED_LETTERS = re.compile(r"(\d[a-f].*){2}")
+"""What tells most hashes from a serial number with a letter, such as 2019A0000017."""
 
 
 class Doubt(Enum):
@@ -233,15 +235,21 @@ class PatientIndex:
         for part in _parts(name):
             fits = self._unless_everybody(_look_up(wholes, part) or _look_up(parts, part))
             found |= fits if len(fits) <= _FEW_PATIENTS else set()
-        for shortened in _without_one_character(name):
-            found |= self._by_shortened_name.get(shortened, set())
+        for shortened in _without_one_character(name, may_be_hash=self._has_hashes):
+            # A letter in which many patients differ numbers them, as in PatientA and PatientB.
+            fits = self._unless_everybody(self._by_shortened_name.get(shortened, set()))
+            found |= fits if len(fits) <= _FEW_PATIENTS else set()
         return found
+
+    @cached_property
+    def _has_hashes(self) -> bool:
+        return any(_HASH.fullmatch(name) and _SCATTERED_LETTERS.search(name) for name in map(caseless, self._everybody))
 
     @cached_property
     def _by_shortened_name(self) -> dict[str, set[str]]:
         index: dict[str, set[str]] = defaultdict(set)
         for patient in self._everybody:
-            for shortened in _without_one_character(patient):
+            for shortened in _without_one_character(patient, may_be_hash=self._has_hashes):
                 index[shortened].add(patient)
         return index
 
@@ -292,13 +300,14 @@ def _spellings(name: str) -> set[str]:
     return {loose(name), unseparated(name), loose(with_digits), with_umlauts}
 
 
-def _without_one_character(name: str) -> Iterator[str]:
+def _without_one_character(name: str, *, may_be_hash: bool) -> Iterator[str]:
     """Yield a name's spelling, whole and without each character that could be mistyped.
 
     Two names share a result if they differ by a missing, surplus, wrong or swapped character. Numbers stay whole,
     because a hospital's list has many numbers of other people that differ from a patient's in one digit.
     """
-    if _HASH.fullmatch(spelling := caseless(name)):
+    spelling = caseless(name)
+    if may_be_hash and _HASH.fullmatch(spelling):
         places = list(range(len(spelling)))
     else:
         spelling = loose(name)

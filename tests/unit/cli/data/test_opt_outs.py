@@ -107,6 +107,8 @@ def test_a_line_that_nearly_fits_holds_its_patient_back(tmp_path, patient, text)
         ("BraTS2021_{:05}", "BraTS2021_00099"),
         ("48151623{:04}", "481516230117"),
         ("A48151623{:04}", "A481516230117"),
+        ("2019A{:07}", "2019A0000117"),
+        ("{:011}B", "00000000117B"),
         ("liver_{}", "livre_71"),
         ("liver_{}", "lung_17"),
         ("STUDY-A-{:03}", "STUDY-B-017"),
@@ -133,6 +135,15 @@ def test_one_typing_error_in_a_pseudonym_or_a_name_holds_its_patient_back(tmp_pa
     cases = [Named([name], [name], []) for name in ("p3fa90c47b2e1", "p71c2d05e9a64", "Maier_Anna", "Maier_Otto")]
     matches = match_lines(read_opt_outs(tmp_path).lines, cases)
     assert (matches.leaving, matches.excluded) == (set(), held)
+
+
+@pytest.mark.parametrize("others", [[], ["Phantom"]])
+def test_a_letter_that_numbers_the_patients_is_no_typing_error(tmp_path, others):
+    """The files of PatientA have been deleted since the opt-out."""
+    (tmp_path / "opt-out.txt").write_text("PatientA")
+    names = [*(f"Patient{letter}" for letter in ("BCDEFGHIJKLM" if others else "BCD")), *others]
+    matches = match_lines(read_opt_outs(tmp_path).lines, [Named([name], [name], []) for name in names])
+    assert not matches.excluded
 
 
 @pytest.mark.parametrize(
