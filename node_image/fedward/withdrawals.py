@@ -97,7 +97,7 @@ def _not_enforceable(lines: Iterable[Line]) -> RefusedError:
     detail = (
         f"{Objection(Doubt.NOBODY, ordered, frozenset()).places}: the opt-out cannot be enforced, because the "
         "program's cases do not show whose they are; use federation.cases(), or list the cases by their files "
-        "for federation.split() or in the bundle. "
+        "for federation.split() or in the bundle. Call either function before the loop over the tasks. "
         "Or remove the patient from the dataset, and then start the line with #"
     )
     return RefusedError(Reason.DATASET_UNREADABLE, detail)
