@@ -53,13 +53,9 @@ class Site:
         self.federation.variables = releases.environment(RELEASE)
         self.operator = self.federation.start_site(self.name)
         self.federation.variables = {}
-        wait_until("the hub knows the site's version", self.reported_version)
+        self.federation.wait_for_connection(self.name)  # or the hub would plan for a site of its own release
         self.federation.submit("brain", [self.name])
         self.federation.wait_for_site("brain", state="Training")
-
-    def reported_version(self):
-        site = self.federation.hub.request("GET", f"{GROUP}/federatedsites/{self.name}")
-        return site.get("status", {}).get("version")
 
     def replace_operator(self):
         self.operator.stop()
