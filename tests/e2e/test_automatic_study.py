@@ -212,7 +212,8 @@ OF_SINGLE_UPDATES = {"Update length", "Update direction", "Unusual updates"}
 NO_DATA = {
     "federation": {"Firing alerts"},
     # The job has no privacy filter, and no site a real GPU.
-    "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation", *OF_SINGLE_UPDATES},
+    # Under minCases only a mixed Dice leaves, which ranks nobody.
+    "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation", "Worst site", *OF_SINGLE_UPDATES},
     "site": {"GPU utilisation", "GPU memory", "Loss scale"},
 }
 ONLY_WHILE_IT_TRAINS = {"Throughput", "Training loss", "Waiting for data"}
