@@ -23,6 +23,8 @@ from fedward_protocol.scores.clinical import (
     clinical_measure,
 )
 
+pytestmark = pytest.mark.extended
+
 # Each patient is a label and a prediction.
 FOUND = ("####........", ".#####......")
 MISSED = ("####........", "............")

@@ -11,6 +11,8 @@ from tests.unit.node.scoring import divided_job, grouped, released, segmented, s
 import fedward
 from fedward_protocol.job_token import EvaluationLimits
 
+pytestmark = pytest.mark.extended
+
 LISTED = EvaluationLimits(subgroups=("age", "scanner", "sex"))
 COLUMNS = {"scanner": ("a", "b"), "sex": ("female", "male")}
 DICE = [0.25] + [0.75] * 20
