@@ -1,4 +1,4 @@
-"""Show how well the size that a segmentation marks tells the scans with a region from those without it."""
+"""Show how well the predicted size separates the scans with a region from those without it."""
 
 from __future__ import annotations
 

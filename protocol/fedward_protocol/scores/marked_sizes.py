@@ -256,7 +256,7 @@ def _stand_in(few: _Scans, others: _Scans, sizes: MarkedSizes) -> tuple[Cell, ..
     if others.cells and sizes.histogram.auc is not None:
         return (_cell_at(_step_that_gives(sizes.histogram.auc, few, others), cases, patients),)
     if sizes.smallest == ANY_SIZE:
-        # Nothing tells their size, so they must not speak for a smallest size, or raise the AUC.
+        # Their size is unknown, so they must not favour a smallest size, or raise the AUC.
         return (_cell_at(0 if few.is_ill else _LAST_STEP, cases, patients),)
     step = int(np.clip(np.searchsorted(GRID, sizes.smallest), 1, _LAST_STEP))
     positives = few.group.correct if few.is_ill else few.group.cases - few.group.correct

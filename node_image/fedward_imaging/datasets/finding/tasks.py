@@ -30,7 +30,7 @@ _READERS: Mapping[TaskName, Callable[[Snapshot, Wanted | None], CaseTable]] = {
 
 
 def find_table(root: Path, selection: Selection) -> CaseTable:
-    """Read a folder into its table of cases. Only a `Dataset` says which of them may be used.
+    """Read a folder into its table of cases. `Dataset` then removes those that may not be used.
 
     Raises:
         RefusedError: no cases are found, or a declaration is damaged or cannot be followed.

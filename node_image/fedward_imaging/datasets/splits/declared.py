@@ -233,7 +233,7 @@ def _split_of_unlisted(sources: Sequence[Source]) -> Split | None:
     """Return the split of a case that no source names, or None if a job draws it."""
     if any(source.is_complete for source in sources):
         return Split.UNUSED
-    # A list of the validation cases means that all others train. An empty cell of a column says nothing.
+    # Cases outside a list of validation cases train. An empty cell of a column leaves the split open.
     lists = [source for source in sources if source.paths and source.column is None]
     return Split.TRAINING if any(source.cases_in(Split.VALIDATION) for source in lists) else None
 

@@ -188,7 +188,7 @@ def _apply(match: Match, column: Column, selection: RowSelection) -> None:
 
 
 def _suspected_aspect(column: Column) -> Aspect | None:
-    """Return what a column that does not select seems to say about the scans, if anything."""
+    """Return how a column that is not a selecting column seems to divide the scans, if it does."""
     heading = " ".join(tokens_of(column.heading))
     if _OF_SIDE.fullmatch(heading) or holds_sides(column):
         return Aspect.SIDE

@@ -190,7 +190,7 @@ def _by_names(column: Column) -> Iterator[list[Match]]:
         labelled = column.by_labelled_number(kind)
         yield [labelled]
         if labelled.judged and all(cell[0].isdecimal() for cell in cells):
-            # The paths say which of their numbers the column means, so no other may stand in for it.
+            # The paths identify the number that belongs to this column, so no other number may match it.
             return
     # A grade or a reader would fit P01_1.png, and a group P01_a.png.
     are_bare = any(map(_SHORT_NUMBER.fullmatch, cells)) or all(len(cell) == 1 for cell in cells)
