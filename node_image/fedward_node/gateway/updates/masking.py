@@ -38,7 +38,7 @@ from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.narrow_words import has_narrow_words
-from fedward_protocol.normalisation import norm_of, weight_names
+from fedward_protocol.normalisation import is_statistic, norm_of, weight_names
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
@@ -368,6 +368,9 @@ def _check_compaction(plan: Plan, step: pb.MaskingStep) -> None:
         problem = "with words of 16 bits, which the plan does not have"
     elif max(compaction.narrow.values(), default=0) > secagg.MAX_NARROWING:
         problem = "with ranges that are too small"
+    elif any(map(is_statistic, compaction.narrow)):
+        # The secret of the rounding comes from the weights, which a crafted model can keep from changing.
+        problem = "with statistics in words of 16 bits"
     else:
         return
     raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, f"the hub asks for compact updates {problem}")

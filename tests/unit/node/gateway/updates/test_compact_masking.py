@@ -171,6 +171,7 @@ async def test_a_site_with_another_compaction_shares_no_masks_with_the_others(op
         ({"plan": PLAN}, "16 bits"),
         ({"plan": SHARED}, "shared noise"),
         ({"compaction": Compaction(narrow={"layer": 17})}, "too small"),
+        ({"compaction": Compaction(narrow={"norm.running_mean": 0})}, "statistics"),
     ],
 )
 async def test_a_gateway_takes_a_compaction_only_once_and_only_as_the_plan_allows(opened, changes, cause):
