@@ -98,7 +98,7 @@ class Summary:
         self._policy: Facts | None = None
         self._jobs: dict[str, Job] = {}
         self._periods: dict[tuple[str, str, str], Period] = {}
-        self._updates: set[tuple[str, int, str]] = set()
+        self._updates: set[tuple[object, ...]] = set()
         self._unbounded: set[str] = set()
         self._undeclared: set[str] = set()
         self._deltas: dict[str, dict[str, float]] = {}
@@ -151,7 +151,7 @@ class Summary:
         known = (deltas.get(period.job_uid), facts.get("reported_delta"), facts.get("scores_delta"))
         deltas[period.job_uid] = max(each or 0 for each in known)
         if event == "update":
-            update = (_uid(facts), facts["round"], facts["digest"])
+            update = _identify_update(facts)
             if update in self._updates:
                 return
             self._updates.add(update)
@@ -256,6 +256,15 @@ def _rated(epsilon: float, delta: float | None) -> str:
 
 def _uid(facts: Facts) -> str:
     return str(facts.get("job_uid") or facts.get("job", ""))
+
+
+def _identify_update(facts: Facts) -> tuple[object, ...]:
+    """Return what two records have in common only if the same update was sent again."""
+    identity = (_uid(facts), facts["round"], facts["digest"])
+    if "needs_full_encoding" in facts or "missing_bits" in facts:
+        # All updates that do not fit their masking have the same empty file.
+        return (*identity, facts["attempt"], facts.get("repeat", 0))
+    return identity
 
 
 def _decision(event: str, facts: Facts) -> str | None:

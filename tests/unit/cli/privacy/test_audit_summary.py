@@ -1,0 +1,22 @@
+"""What the summary of an audit log counts as a site's updates."""
+
+import pytest
+from tests.unit.cli.privacy.review_subjects import JOB
+
+from fedward_cli.study.audit_summary import Summary
+
+
+@pytest.mark.parametrize("request_", [{"needs_full_encoding": True}, {"missing_bits": {"bias": 4}}])
+def test_each_attempt_counts_the_noise_of_an_update_that_did_not_fit(request_):
+    """Such updates all have the same empty file, and each attempt draws other noise."""
+    records = []
+    for attempt in (1, 2):
+        common = JOB | {"attempt": attempt, "round": 1, "nbytes": 48, "epsilon": 2.0, "delta": 1e-5}
+        without_values = common | request_ | {"digest": "empty"}
+        in_full = common | {"digest": f"masked {attempt}", "repeat": 1, "charged_as": "empty"}
+        for facts in (without_values, without_values, in_full):  # the first one is sent again after an interruption
+            records.append({"time": "2026-03-04T12:00:00Z", "event": "update", "facts": facts})
+
+    (job,) = Summary(records).jobs
+
+    assert job.protection.filtered == [(2.0, 1e-5)] * 2
