@@ -18,9 +18,10 @@ from fedward_imaging.datasets.legend.resolve import read_legends
 from fedward_imaging.datasets.parsing.files import versions
 from fedward_imaging.datasets.reading.automatic_labels import automatic_label_notices
 from fedward_imaging.datasets.reading.brats import with_release
+from fedward_imaging.datasets.reading.conventions import is_named_mask
 from fedward_imaging.datasets.reading.layouts import find_layout
 from fedward_imaging.datasets.reading.named_masks import UnnamedMasksError, check_masks, has_layers
-from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError
 from fedward_imaging.datasets.regions import RELEASES, painting_order, share_values
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.listed_test_scans import with_test_scans
@@ -91,11 +92,26 @@ def _nothing_found(snapshot: Snapshot) -> RefusedError:
     if snapshot.layout != "auto" and other is not None and other.cases:
         cause = f"data.format is {snapshot.layout}, but the folder is laid out as {other.format}"
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, "set it to auto")
+    if empty := _empty_scan_folder(snapshot):
+        cause = f"the folder {empty}/ is empty"
+        remedy = "copy the scans into it, or check that their volume is mounted. For DICOM, run `fedward data import`"
+        return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy)
     is_listed = "training" in description.document or (description.folder / "imagesTr").is_dir()
     has_description = description.folder / DESCRIPTION in snapshot.files
     if has_description and not description.channels and (is_listed or not snapshot.images):
         return invalid(NEEDED)
     return no_case_found(snapshot)
+
+
+def _empty_scan_folder(snapshot: Snapshot) -> str | None:
+    """Return the name of the usual folder of scans if it has no file, and no scan lies elsewhere."""
+    if snapshot.unopened or not all(is_named_mask(snapshot.root, path) for path in snapshot.images):
+        return None
+    for name in ("images", "imagesTr"):
+        folder = snapshot.description.folder / name
+        if folder.is_dir() and not any(path.is_relative_to(folder) for path in snapshot.files):
+            return name
+    return None
 
 
 def _with_labels(table: CaseTable) -> CaseTable:
