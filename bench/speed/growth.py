@@ -1,6 +1,6 @@
 """The CPU time of each command and its Python call at a usual size, and its ratio at ten times that size.
 
-`python -m bench growth [PART...]` has the parts volumes, pictures, import, segmentation, classification, calls,
+`python -m bench growth [PART...]` has the parts volumes, pictures, import, segmentation, classifier, calls,
 comparison and reports. The scans are tiny and a training has one step, so this measures Fedward's own code, and its
 start. Each figure is one measurement. A ratio above 10 shows a growth beyond linear, but the start can hide one.
 """
@@ -41,7 +41,7 @@ def rows(*parts: str) -> Iterator[Row]:
         "pictures": _growth(partial(_data, "classification"), Size(300), of_data),
         "import": _growth(_import, Size(10), ("cases", "classes")),
         "segmentation": _growth(partial(_job, "segmentation"), two_sites, ("cases", "classes")),
-        "classification": _growth(partial(_job, "classification"), Size(180, sites=2), ("cases", "classes")),
+        "classifier": _growth(partial(_job, "classification"), Size(180, sites=2), ("cases", "classes")),
         "calls": _growth(_calls, two_sites, ("cases",)),
         "comparison": _growth(_comparison, two_sites, ("cases",)),
         "reports": chain.from_iterable(
