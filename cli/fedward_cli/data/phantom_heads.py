@@ -167,7 +167,7 @@ def _warp_head(rng: np.random.Generator) -> dict[str, Volume]:
     """Turn, scale and bend the atlas, put a skull around it, and return each tissue's share of each voxel."""
     atlas, origin = read_atlas(0)
     linear = Rotation.from_rotvec(rng.uniform(-0.12, 0.12, 3)).as_matrix() * rng.uniform(1.06, 1.14, 3)
-    rigid = np.tensordot(linear, _positions(), 1) - origin[:, None, None, None]
+    rigid = np.einsum("ij,j...->i...", linear, _positions()) - origin[:, None, None, None]
     skull = rigid + np.stack([1.5 * _random_field(70, rng) for _ in range(3)])
     folds = skull + np.stack([1.2 * _random_field(14, rng) for _ in range(3)])
     # The atlas is a mean of many brains; squaring restores the sharp borders of a single one.
@@ -241,7 +241,8 @@ def _random_field(scale_mm: float, rng: np.random.Generator) -> Volume:
     matrices = _interpolation_matrices(scale_mm)
     field: Volume = rng.standard_normal([len(each) for each in matrices])
     for matrix in matrices:  # axis by axis, which is many times faster than ndimage.zoom
-        field = np.tensordot(field, matrix, (0, 0))
+        # One large product would start BLAS threads, which take the cores from the other patients.
+        field = np.ascontiguousarray(np.moveaxis(field, 0, -1)) @ matrix
     return field
 
 
