@@ -8,6 +8,9 @@ from contextlib import suppress
 
 from fedward_protocol.plan import Script
 
+_FRAMEWORKS = ("fedward.lightning", "fedward.transformers")
+"""The modules that submit for a program. They pass no ε."""
+
 
 def parse_source(text: str) -> ast.Module:
     """Parse the text of a Python file, which may begin with a byte order mark."""
@@ -29,7 +32,19 @@ def may_report_epsilon(script: Script) -> bool:
     calls = (node for node in nodes if isinstance(node, ast.Call))
     # The keyword None stands for `**arguments`.
     without = {call.func for call in calls if all(each.arg not in ("epsilon", None) for each in call.keywords)}
-    return not (uses and without.issuperset(uses))
+    shows_its_submissions = bool(uses) or any(map(_names_framework, nodes))
+    return not (shows_its_submissions and without.issuperset(uses))
+
+
+def _names_framework(node: ast.AST) -> bool:
+    match node:
+        case ast.Attribute(value=ast.Name(id=package), attr=module):
+            return f"{package}.{module}" in _FRAMEWORKS
+        case ast.Import(names=names):
+            return any(each.name in _FRAMEWORKS for each in names)
+        case ast.ImportFrom(module=source, names=names):
+            return source in _FRAMEWORKS or any(f"{source}.{each.name}" in _FRAMEWORKS for each in names)
+    return False
 
 
 def asks_for_cases(files: Mapping[str, str]) -> bool:

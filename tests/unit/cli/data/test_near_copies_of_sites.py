@@ -152,6 +152,9 @@ def test_the_page_shows_held_out_cases_with_a_copy_in_training_first(tmp_path, t
         ("task.submit(model, 1, **spent)", True),
         ("task.submit(model, 0); partial(task.submit, epsilon=3)(model, 1)", True),
         ("library.train(federation)", True),
+        ("fedward.lightning.fit(federation, trainer, model)", False),
+        ("from fedward.transformers import train; train(federation, trainer)", False),
+        ("import fedward.lightning; task.submit(model, 1, epsilon=3, delta=1e-5)", True),
     ],
 )
 def test_a_program_that_may_report_an_epsilon_is_split_by_name(tmp_path, ending, may_be_private):
