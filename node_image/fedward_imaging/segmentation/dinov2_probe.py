@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 import torch
+from safetensors.torch import load_file
 from torch import nn
 from torch.nn.functional import group_norm, interpolate
 
@@ -146,6 +147,13 @@ class DINOv2Probe(SliceNetwork):
         tokens = torch.cat(blocks, dim=1).mT
         joined = tokens.reshape(len(pictures), -1, *tokens.shape[2:])
         return _standardised(joined, least_variance=1e-8) / math.sqrt(joined.shape[1])
+
+
+def with_encoder(weights: str, **arguments: Any) -> DINOv2Probe:
+    """Build a `DINOv2Probe`, and load its backbone from the safetensors file `weights`. Bundles call this."""
+    network = DINOv2Probe(**arguments)
+    network.load_encoder(load_file(weights))
+    return network
 
 
 def guided_filter(logits: torch.Tensor, guide: torch.Tensor) -> torch.Tensor:
