@@ -1,7 +1,7 @@
 """Give all jobs of an approved study the same validation and test cases.
 
 Two scores whose groups differ by one patient reveal that patient's score. The training program places the cases with
-`parts_in_study`, and the gateway verifies the result with `held_out_digest`.
+`splits_in_study`, and the gateway verifies the result with `held_out_digest`.
 """
 
 from __future__ import annotations
