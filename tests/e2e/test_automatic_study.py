@@ -212,7 +212,7 @@ OF_SINGLE_UPDATES = {"Update length", "Update direction", "Unusual updates"}
 NO_DATA = {
     "federation": {"Firing alerts"},
     # The job has no privacy filter, and no site a real GPU.
-    # Under minCases only a mixed Dice leaves, which ranks nobody.
+    # Under minCases only a mixed Dice leaves, which is not used to rank sites.
     "job": {"Privacy loss of whole datasets (ε)", "GPU utilisation", "Worst site", *OF_SINGLE_UPDATES},
     "site": {"GPU utilisation", "GPU memory", "Loss scale"},
 }
