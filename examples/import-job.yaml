@@ -61,7 +61,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: import
-          image: registry.example.org/fedward/fedward-cli:0.13.0
+          image: registry.example.org/fedward/fedward-cli:0.14.0
           args: [data, import, /export, /dataset, --rules=/rules/rules.yaml, --state=/state, --workers=2]
           resources:
             requests: {cpu: 100m, memory: 512Mi}

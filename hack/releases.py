@@ -29,6 +29,7 @@ VERSIONS = {
     "0.10.0": "7d59fea8",
     "0.11.0": "b59c76b6",
     "0.12.0": "1350db6f",
+    "0.13.0": "f226287a",
 }
 """The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())

@@ -82,7 +82,7 @@ sites:
 # Registry that the images are pulled from, for example registry.example.org/fedward.
 imageRegistry: ""
 # The default tag is the version of the chart, with the digest of the release or of `make push` in that registry.
-# A tag that you set may include a digest, as in 0.13.0@sha256:..., and an upgrade does not change it.
+# A tag that you set may include a digest, as in 0.14.0@sha256:..., and an upgrade does not change it.
 images:
   operator: {repository: fedward-operator, tag: ""}
   ingressProxy: {repository: fedward-ingress-proxy, tag: ""}

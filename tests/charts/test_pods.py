@@ -141,8 +141,8 @@ def test_an_image_is_named_by_registry_repository_and_tag() -> None:
     def image(**values: object) -> str:
         return str(containers(render("site", values=values))["gateway"]["image"])
 
-    assert image() == "fedward-gateway:0.13.0"
-    assert image(imageRegistry="localhost:5000/mirror/") == "localhost:5000/mirror/fedward-gateway:0.13.0"
+    assert image() == "fedward-gateway:0.14.0"
+    assert image(imageRegistry="localhost:5000/mirror/") == "localhost:5000/mirror/fedward-gateway:0.14.0"
     assert image(images={"gateway": {"repository": "team/gateway", "tag": "2"}}) == "team/gateway:2"
 
 
