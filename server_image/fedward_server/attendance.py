@@ -22,7 +22,6 @@ from fedward_server.messages import (
     check_job,
     check_metrics,
     check_not_dismissed,
-    check_release,
     check_site,
     instruction_for,
     is_superseded,
@@ -53,7 +52,6 @@ class Attendance:
             check_certificate(hello.site, issued_at, job.state)
         try:
             check_job(hello.job, job.state)
-            check_release(hello, job.plan)
             version = negotiate(SUPPORTED, hello.versions)
             if job.state.phase is Phase.WAITING:
                 job.connections.note_trainer(job.clock.now())

@@ -12,10 +12,9 @@ from google.protobuf.message import DecodeError
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.datasets.patient_counts import count_messages
 from fedward_protocol.pki import Identity
-from fedward_protocol.plan import MOST_METRICS, Plan, is_metric_name
+from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.privacy.required_filters import FILTERS_ADDED, added_filter_warning
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.releases import Release, release_of
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.tensors import Layout
@@ -98,21 +97,6 @@ def check_job(job: pb.JobRef, state: JobState) -> None:
         raise RefusedError(Reason.JOB_UNKNOWN, f"attempt {job.attempt} of {job.uid[:64]!r}")
     if job.attempt < state.attempt:
         raise RefusedError(Reason.OLD_ATTEMPT, f"it is of attempt {job.attempt}, the job is at {state.attempt}")
-
-
-def check_release(hello: pb.Hello, plan: Plan) -> None:
-    """Refuse a training site of 0.12 in a masked job without a cap. Its encoding would end the job at all sites.
-
-    The hub plans such a job only if that site had not connected yet, or has been rolled back since.
-
-    Raises:
-        RefusedError: VERSION_UNSUPPORTED.
-    """
-    if not plan.aggregation.is_secure or plan.weight_cap is not None or plan.is_external(hello.site):
-        return
-    if release_of(hello.software.removeprefix("fedward ")) == Release(0, 12):
-        detail = "the job's masking needs version 0.13; upgrade this site, or ask for the job to be created again"
-        raise RefusedError(Reason.VERSION_UNSUPPORTED, detail)
 
 
 def check_metrics(metrics: Mapping[str, pb.MeanMetric], most: int = MOST_METRICS) -> None:

@@ -49,6 +49,7 @@ class Site:
         self.run(CHARTS["site"], "--reset-then-reuse-values", *options)
 
     def start_job_under_0_12(self):
+        self.federation.variables = releases.environment(releases.VERSIONS["0.13.0"])  # the last to serve 0.12
         self.federation.start_hub()
         self.federation.variables = releases.environment(RELEASE)
         self.operator = self.federation.start_site(self.name)

@@ -9,7 +9,6 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from enum import StrEnum
 
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_operator.api.job import FederatedJobSpec, quorum_of
 from fedward_operator.api.policy import Schedule
 from fedward_operator.schedules import have_common_time
@@ -31,7 +30,7 @@ class Unmasked(StrEnum):
     ROBUST_RULE = "RobustRule"
     SPARSE_UPDATES = "SparseUpdates"
     SMALL_QUORUM = "SmallQuorum"
-    OLD_SITE = "OldSite"
+    OLD_SITE = "OldSite"  # only in stored jobs
     NO_COMMON_TIME = "NoCommonTime"
 
     @property
@@ -53,36 +52,26 @@ _CAUSES = {
     Unmasked.ROBUST_RULE: "the job's robust aggregation rule needs the single updates",
     Unmasked.SPARSE_UPDATES: "the job's filters make the updates sparse, and a sum of those shows single sites' values",
     Unmasked.SMALL_QUORUM: "the job's quorum is too small; masking needs at least three sites, and more than half",
-    Unmasked.OLD_SITE: "a site runs version 0.12",
+    Unmasked.OLD_SITE: "a site ran version 0.12 when the job was planned",
     Unmasked.NO_COMMON_TIME: "the sites' schedules never overlap, and masking needs them connected at the same time",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class Trainers:
-    """What decides about masking besides the job: the releases and the schedules of its training sites.
+    """What decides about masking besides the job: the schedules of its training sites.
 
     Attributes:
         schedules: Those of the sites that have one.
         are_own_folders: The sites are only folders of the user who runs the job.
     """
 
-    capabilities: Capabilities = ALL_CAPABILITIES
     schedules: tuple[Schedule, ...] = ()
     are_own_folders: bool = False
 
-    @property
-    def has_old_site(self) -> bool:
-        """Whether a site is known to run 0.12.
-
-        One that is still being installed must not cost all others their masks. If it turns out to be old, the
-        aggregator refuses it.
-        """
-        return self.capabilities.is_ruled_out(Capability.EXACT_MASKING)
-
 
 CURRENT_TRAINERS = Trainers()
-"""Hospitals of this release that may always train."""
+"""Hospitals that may always train."""
 
 
 def why_unmasked(spec: FederatedJobSpec, sites: Collection[str], trainers: Trainers) -> Unmasked | None:
@@ -101,7 +90,6 @@ def why_unmasked(spec: FederatedJobSpec, sites: Collection[str], trainers: Train
         Unmasked.ROBUST_RULE: not rule.needs_only_the_sum,
         Unmasked.SPARSE_UPDATES: any(map(_is_sparse, spec.privacy.filters)),
         Unmasked.SMALL_QUORUM: quorum_of(spec.rounds, nsites) < secure_quorum(nsites),
-        Unmasked.OLD_SITE: trainers.has_old_site,
         # All sites count, and not only a quorum: the others would be left out of every round.
         Unmasked.NO_COMMON_TIME: not have_common_time(trainers.schedules),
     }
@@ -117,9 +105,9 @@ def aggregation_of(spec: FederatedJobSpec, sites: Collection[str], trainers: Tra
     return rule.model_copy(update={"secure": is_masked or None})
 
 
-def without_default_cap(training: Training, rule: Aggregation, trainers: Trainers) -> Training:
-    """Return the `training` section of a plan in which masks change no site's weight, if all sites allow that."""
-    if rule.is_secure and training.weight_cap is None and not trainers.has_old_site:
+def without_default_cap(training: Training, rule: Aggregation) -> Training:
+    """Return the `training` section of a plan in which masks change no site's weight."""
+    if rule.is_secure and training.weight_cap is None:
         return training.model_copy(update={"weight_cap": NO_WEIGHT_CAP})
     return training
 

@@ -356,12 +356,11 @@ def _reference(files: Mapping[str, str]) -> PlanReference:
 
 def _trainers(heartbeats: Collection[Heartbeat | None]) -> Trainers:
     """Return what a job's training sites have reported that decides about masking."""
-    versions = [each.offer.version if each else "" for each in heartbeats]
     schedules = []
     for heartbeat in filter(None, heartbeats):
         with suppress(ValidationError):  # the site has no schedule
             schedules.append(Schedule.model_validate_json(heartbeat.schedule, extra="ignore"))
-    return Trainers(Capabilities.of_sites(versions), tuple(schedules))
+    return Trainers(tuple(schedules))
 
 
 def _shown(choice: Choice) -> dict[str, str]:

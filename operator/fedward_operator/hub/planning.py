@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
@@ -250,15 +250,6 @@ def _check_capabilities(spec: FederatedJobSpec, capabilities: Capabilities) -> N
     findings = []
     for field, text in capabilities.conflicts(given_fields(spec)):
         findings.append(FieldError(("spec", *field.split(".")), text))
-    # An older site would accept the field, which it knows from segmentations, and ignore it.
-    obstacle = capabilities.obstacle_to(Capability.ROBUST_CLASSIFIER)
-    task = spec.built_in_task
-    if obstacle and obstacle.is_certain and task and not task.has_regions and spec.training.robust_scaling:
-        findings.append(FieldError(("spec", "training", "robustScaling"), str(obstacle)))
-    obstacle = capabilities.obstacle_to(Capability.ORDERED_LABELS)
-    if spec.model.script and spec.training.initial_outputs and obstacle and obstacle.is_certain:
-        text = f"the job has {Capability.ORDERED_LABELS.value.subject}, but {obstacle}"
-        findings.append(FieldError(("spec", "training", "initialOutputs"), text))
     if findings:
         raise UnresolvableError(*findings)
 
@@ -288,7 +279,7 @@ def resolve(
     weights: str | None = None,
     ancestors: tuple[Ancestor, ...] = (),
     trainers: masking.Trainers = masking.CURRENT_TRAINERS,
-    capabilities: Capabilities = ALL_CAPABILITIES,
+    capabilities: Capabilities = ALL_CAPABILITIES,  # noqa: ARG001 (unused while no capability decides a field)
 ) -> Plan:
     """Make the plan of a job.
 
@@ -337,7 +328,7 @@ def resolve(
         seed=spec.seed,
         model=_build_model(spec, code or {}, weights),
         data=data_of(spec),
-        training=masking.without_default_cap(training_of(spec), aggregation, trainers),
+        training=masking.without_default_cap(training_of(spec), aggregation),
         rounds=Rounds(
             count=rounds.count,
             patience=rounds.patience,
@@ -354,11 +345,9 @@ def resolve(
         ancestors=ancestors,
     )
     _check_plan(plan)
-    # A site that is still being installed gets this release, and must not change what the job does at the others.
-    if _keeps_last_model(spec, plan) and not capabilities.is_ruled_out(Capability.LAST_MODEL):
+    if _keeps_last_model(spec, plan):
         plan = plan.model_copy(update={"keeps_last_model": True})
-    has_exact_scores = plan.model.is_built_in and plan.evaluation.noise is None
-    if has_exact_scores and not capabilities.is_ruled_out(Capability.COUNTS_AND_SIZES):
+    if plan.model.is_built_in and plan.evaluation.noise is None:
         plan = plan.model_copy(update={"sends_counts_and_sizes": True})
     return plan
 

@@ -25,8 +25,6 @@ from fedward_protocol.text import listed
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
 _KNOWN_CODES = frozenset((*SENTENCES, *CaseProblem))
-_WITHOUT_ACTION = ("SpacingMixed",)
-"""The warnings that sites of 0.12 still send, and that need no action."""
 _NOT_INSPECTED = "the dataset inspection has not produced statistics yet (see kubectl describe spol at the site)"
 _UNREADABLE = "this hub cannot read the statistics, so upgrade the hub"
 
@@ -97,7 +95,7 @@ class SharedData:
         self, targets: Collection[str], channels: Sequence[str]
     ) -> tuple[list[Finding], dict[str, dict[str, int]]]:
         """Return the differences between the sites that a job leaves unsolved, and each site's counts by code."""
-        solved: set[str] = set(_WITHOUT_ACTION)
+        solved: set[str] = set()
         if are_shared(channels, self.statistics.values()):
             solved.add(Code.CHANNELS_DIFFER)
         differences = [each for each in compare_sites(self.statistics, targets) if each.code not in solved]

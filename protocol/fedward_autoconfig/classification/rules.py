@@ -29,7 +29,6 @@ from fedward_autoconfig.inputs.channels import (
 )
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.small_sites import chance_of_validation
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import choose_momentum
@@ -215,7 +214,7 @@ def _choose_channels(draft: Draft, pool: CombinedStatistics) -> int:
     reason = "; ".join(dict.fromkeys(reason for _, reason in methods))
     draft.choose("training.normalization", [method for method, _ in methods], reason)
     # The crop of a lesion is scaled by itself, and the air beside a CT's soft tissue would count as extreme in it.
-    if not has_lesion and draft.can_use(Capability.ROBUST_CLASSIFIER):
+    if not has_lesion:
         choose_robust_scaling(draft)
     return len(wanted)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel
 from fedward_autoconfig.spec.settings import Settings
@@ -17,7 +16,7 @@ _FIELD = "data.smallestSizes"
 
 def inherit_smallest_sizes(draft: Draft, earlier: EarlierModel) -> None:
     """Copy the model's smallest sizes to a job that only evaluates, for the regions for which it states none."""
-    if not draft.only_evaluates or not draft.can_use(Capability.SMALLEST_SIZES):
+    if not draft.only_evaluates:
         return
     given = draft.get(_FIELD) or {}
     regions = draft.get("data.regions") or ()
@@ -34,9 +33,6 @@ def other_smallest_sizes(plan: Plan, earlier: EarlierModel) -> Iterator[Finding]
     for region, size in (earlier.thresholds or {}).items():
         if region in own and own[region] != size:
             yield doubt(f"the smallest size of {region} is {own[region]:g}, but model.initial has {size:g}")
-        elif region not in own and size and region in plan.data.region_names:
-            statement = f"the smallest size of {region} in model.initial, {size:g}, is not applied"
-            yield doubt(statement, "create the job again once all its sites are connected and upgraded")
 
 
 def smallest_size_conflicts(job: Settings) -> Iterator[tuple[str, str]]:

@@ -42,17 +42,6 @@ class Capability(Enum):
     after each release, because the next hub gives no job to a site that lacks them.
     """
 
-    ORDERED_LABELS = Requirement(Release(0, 13), "a program whose labels follow model.initial")
-    EXACT_MASKING = Requirement(Release(0, 13), "secure aggregation that gives the plain mean")
-    ROBUST_CLASSIFIER = Requirement(Release(0, 13), "a classifier with training.robustScaling")
-    LAST_MODEL = Requirement(
-        Release(0, 13), "a classifier whose last model is final", "keepsLastModel", is_in_jobs=False
-    )
-    SMALLEST_SIZES = Requirement(Release(0, 13), "a smallest size of positive scans", "data.smallestSizes")
-    COUNTS_AND_SIZES = Requirement(
-        Release(0, 13), "numbers of patients and marked sizes", "sendsCountsAndSizes", is_in_jobs=False
-    )
-
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from fedward_autoconfig.spec.capabilities import Capability
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.plan import DifferentialPrivacy
 from fedward_protocol.privacy.gaussian import gaussian_mu
@@ -45,14 +44,13 @@ def noise_of_mean(samples: Sequence[int], exponent: float) -> float:
 def choose_secure_sum(draft: Draft, samples: Sequence[int]) -> None:
     """Turn on secure aggregation if each site adds only a share of the privacy noise.
 
-    Its ranges are then fixed, as they are with a site of release 0.12. So also choose a `training.weightCap`, which
-    sets their scale, well above the largest site's number of samples.
+    Its ranges are then fixed. So also choose a `training.weightCap`, which sets their scale, well above the largest
+    site's number of samples.
     """
     has_shared_noise = draft.get("training.differentialPrivacy.sharedNoise") is not None
     if has_shared_noise:
         draft.choose("aggregation.secure", True, "shared noise protects only the sum of the updates")
-    has_fixed_ranges = has_shared_noise or not draft.can_use(Capability.EXACT_MASKING)
-    if draft.get("aggregation.secure") and has_fixed_ranges:
+    if draft.get("aggregation.secure") and has_shared_noise:
         reason = "high enough to weight every site by all of its cases, even if its dataset grows"
         # The rounding of the sum grows with the weight that the cap allows, so an exponent must not raise it.
         exponent = max(1, draft.get("aggregation.weightExponent") or 1)

@@ -14,11 +14,10 @@ FIELD = "sendsCountsAndSizes"
     ("given", "sends"),
     [
         ({}, True),
-        ({"versions": ["0.12.0"]}, False),
         ({"versions": [""]}, True),
         ({"evaluation": {"noise": {"epsilon": 1}}}, False),
     ],
-    ids=["default", "site of the last release", "site that is being installed", "noisy scores"],
+    ids=["default", "site that is being installed", "noisy scores"],
 )
 def test_the_stored_plan_says_whether_they_leave(given, sends):
     assert (FIELD.encode() in plan_for(hospital(), hospital(), **given).canonical()) == sends

@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import numpy as np
 import pytest
-from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient
+from tests.unit.server.aggregator_bench import Bench, ManualClock
 from tests.unit.server.masking_sites import Site
 
 from fedward_protocol.plan import FedAvg, Rounds, Training
@@ -193,16 +193,3 @@ async def test_a_malformed_report_is_refused(tmp_path, fault):
         reply = await site.submit(site.header(train, b"data", samples=0, masking=report), b"data")
 
     assert reply.refusal.reason == Reason.MALFORMED
-
-
-@pytest.mark.parametrize(
-    ("version", "cap", "refusal"),
-    [("0.12.0", NO_WEIGHT_CAP, Reason.VERSION_UNSUPPORTED), ("0.12.0", 50, ""), ("0.13.0", NO_WEIGHT_CAP, "")],
-)
-async def test_a_site_of_0_12_is_refused_only_if_the_plan_has_no_cap(tmp_path, version, cap, refusal):
-    bench = bench_of(tmp_path, cap=cap)
-    async with bench.running(), SiteClient(bench, "north") as site:
-        answer = await site.attend(cases=0, software=f"fedward {version}")
-
-    assert answer.abort.reason == refusal
-    assert answer.HasField("welcome") == (not refusal)

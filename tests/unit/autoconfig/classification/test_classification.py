@@ -115,17 +115,11 @@ def test_sites_may_have_different_classes_if_others_link_them_or_they_have_only_
     assert plan_for(*(hospital(*each) for each in classes)).data.targets[0].classes == ("a", "b", "c", "d")
 
 
-@pytest.mark.parametrize(("version", "is_robust"), [("0.13.0", True), ("0.12.0", None)])
-def test_scans_that_are_scaled_by_themselves_are_repaired_if_all_sites_can(version, is_robust):
+def test_scans_that_are_scaled_by_themselves_are_repaired():
     site = hospital(channels=("t2w",))
     channel = site.channels[0].model_copy(update={"upper": 4000})
-    plan = plan_for(site.model_copy(update={"channels": (channel,)}), versions=[version])
-    assert plan.training.robust_scaling is is_robust
-
-
-def test_a_site_that_would_ignore_the_repair_of_scans_is_refused():
-    with pytest.raises(UnresolvableError, match="robustScaling"):
-        plan_for(hospital(), versions=["0.12.0"], training={"robustScaling": True})
+    plan = plan_for(site.model_copy(update={"channels": (channel,)}))
+    assert plan.training.robust_scaling is True
 
 
 @pytest.mark.torch

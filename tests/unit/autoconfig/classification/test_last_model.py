@@ -34,8 +34,3 @@ def test_a_begun_run_keeps_its_rule_and_notices_a_named_metric():
     best = plan_for(hospital(), model=MOBILENET, evaluation={"metric": "auc"})
     assert BegunRun(best).with_given(last, {}) == best
     assert BegunRun(last).with_given(best, {"evaluation": {"metric": "auc"}}) != last
-
-
-def test_a_job_with_a_site_of_the_last_release_gets_a_plan_that_it_can_read():
-    plan = plan_for(hospital(), hospital(), model=MOBILENET, versions=["0.12.0"])
-    assert b"keepsLastModel" not in plan.canonical()

@@ -5,8 +5,6 @@ from dataclasses import replace
 import pytest
 from tests.unit.autoconfig.earlier_models import PICTURES, SCORES, planned, trained
 
-from fedward_autoconfig.inheritance import inherit
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_operator.hub.planning import UnresolvableError
 
 MODEL = trained(PICTURES)
@@ -29,12 +27,6 @@ def test_a_stated_size_replaces_that_of_the_model_with_a_warning():
     assert "has 20" in warning
 
 
-def test_a_site_of_the_last_release_gets_a_plan_without_sizes():
-    inherited = inherit({"rounds": SCORES}, SIZED, capabilities=Capabilities.of_sites(["0.12.0"]))
-    assert "smallestSizes" not in inherited.spec["data"]
-
-
-@pytest.mark.parametrize(("region", "versions"), [("misspelt", []), (REGION, ["0.12.0"])])
-def test_a_size_that_cannot_apply_is_refused(region, versions):
+def test_a_size_of_an_unknown_region_is_refused():
     with pytest.raises(UnresolvableError, match="smallestSizes"):
-        planned(PICTURES, versions=versions, data={"smallestSizes": {region: 2}})
+        planned(PICTURES, data={"smallestSizes": {"misspelt": 2}})

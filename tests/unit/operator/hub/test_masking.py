@@ -5,7 +5,6 @@ import json
 import pytest
 from tests.unit.operator.hub.planned_jobs import FEDERATION, job
 
-from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.policy import Schedule
 from fedward_operator.hub.masking import Trainers, Unmasked, why_unmasked
@@ -24,10 +23,6 @@ def planned(nsites=3, trainers=CURRENT, **spec):
     return Plan.parse(plan.canonical()), why_unmasked(wanted.spec, names, trainers)
 
 
-def of_versions(*versions):
-    return Trainers(Capabilities.of_sites(versions))
-
-
 def open_during(*windows):
     schedules = (
         {"timeZone": zone, "windows": [{"start": start, "end": end, "days": days}]}
@@ -42,8 +37,6 @@ def open_during(*windows):
         {},
         SCRIPT,
         {"nsites": 128},
-        {"trainers": of_versions("0.13.0", "")},
-        {"trainers": of_versions("0.13.0", ""), "aggregation": {"secure": True}},
         {"nsites": 5, "rounds": {"quorum": 3}},
         {"nsites": 4, "rounds": {"quorum": 1, "minSites": 3}},
         {"aggregation": {"algorithm": "FedAdam", "weightExponent": 0.5}},
@@ -71,7 +64,6 @@ def test_a_job_that_says_nothing_is_masked_without_a_cap(arguments):
         ({"aggregation": {"algorithm": "Median"}}, Unmasked.ROBUST_RULE),
         ({"aggregation": {"algorithm": "NormClippedMean", "maxNorm": 1}}, Unmasked.ROBUST_RULE),
         ({"privacy": {"filters": [PERCENTILE]}}, Unmasked.SPARSE_UPDATES),
-        ({"trainers": of_versions("0.13.0", "0.12.0", "")}, Unmasked.OLD_SITE),
         ({"trainers": Trainers(are_own_folders=True)}, Unmasked.OWN_FOLDERS),
         ({"trainers": open_during(("UTC", "19:00", "07:00"), ("UTC", "07:00", "19:00"))}, Unmasked.NO_COMMON_TIME),
         # Each pair overlaps, but never all three.
@@ -88,7 +80,7 @@ def test_a_job_that_says_nothing_is_masked_without_a_cap(arguments):
     ],
     ids=str,
 )
-def test_a_job_that_cannot_be_masked_has_the_plan_that_release_0_12_reads_as_plain(arguments, cause):
+def test_a_job_that_cannot_be_masked_has_a_plain_plan_and_a_cause(arguments, cause):
     plan, found = planned(**arguments)
 
     stored = json.loads(plan.canonical())
@@ -105,12 +97,6 @@ def test_masking_changes_no_setting_of_the_user():
     assert masked.aggregation.is_secure
     assert masked.weight_cap == 50
     assert masked.model_copy(update={"aggregation": plain.aggregation}) == plain
-
-
-def test_a_job_that_insists_on_masks_has_the_cap_that_an_older_site_applies():
-    plan, cause = planned(trainers=of_versions("0.13.0", "0.12.0"), aggregation={"secure": True})
-
-    assert (plan.aggregation.is_secure, plan.training.weight_cap, plan.weight_cap, cause) == (True, None, 1024, None)
 
 
 def test_turning_masks_off_survives_the_automatic_configuration():
