@@ -16,7 +16,6 @@ spec:
   data:
     dataset: brats
     splitSeed: 0           # keeps the split when you try another seed
-  waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]
   # resources: {gpu: {count: 1}}      # with GPUs the effort is full, without them quick

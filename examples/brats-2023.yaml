@@ -18,7 +18,6 @@ spec:
     dataset: brats
     format: brats2023
     modalities: [t1c, t1n, t2w, t2f]
-  waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     selector:
       matchLabels: {tumour-board: glioma}

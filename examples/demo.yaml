@@ -18,7 +18,6 @@ spec:
     testFraction: 0.2         # scores the test patients, whom these hospitals list in split.json
   sites:
     names: [north, south, east, west]
-  waitForRepair: true         # a failed hospital pauses the job instead of ending it
   evaluation:
     trainAlone: true          # each hospital also trains a model of its own, for comparison
   # These shorten the training to a few minutes. Leave them out for real data.

@@ -17,7 +17,6 @@ spec:
     splitSeed: 0                      # keeps the split when you try another seed
     targets:
       - name: diagnosis               # with classes: [benign, malignant], the second is positive
-  waitForRepair: true                 # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]
   # training: {differentialPrivacy: {targetEpsilon: 8}}   # the scores then leave with noise too

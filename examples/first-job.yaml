@@ -12,7 +12,6 @@ spec:
   data:
     dataset: brats
     splitSeed: 0           # keeps the split when you try another seed
-  waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]
   training:

@@ -34,7 +34,6 @@ USUAL_FIELDS = (
     "study",
     "training.differentialPrivacy.targetEpsilon",
     "evaluation.externalSites",
-    "waitForRepair",
 )
 """The fields with which the reference of a job opens."""
 PLANNED_FIELDS = (

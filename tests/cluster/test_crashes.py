@@ -18,7 +18,8 @@ pytestmark = pytest.mark.cluster
 def spec(federation):
     code = {"metadata": {"name": "code"}, "data": PROJECT}
     make(federation.hub, f"/api/v1/namespaces/{federation.namespace}/configmaps", code)
-    return {"model": {"script": CRASHING}, "rounds": {"count": 1, "quorum": 1}, "backoffLimit": 0}
+    failing = {"backoffLimit": 0, "waitForRepair": False}
+    return {"model": {"script": CRASHING}, "rounds": {"count": 1, "quorum": 1}, **failing}
 
 
 def fail(aggregator, site, file):

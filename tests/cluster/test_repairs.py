@@ -26,7 +26,7 @@ def test_a_failing_program_gets_fresh_pods_and_a_repaired_site_joins_the_same_at
     north, hospital = federation.invite("north", POLICY), federation.hospital
     federation.start_hub()
     federation.start_site(north)
-    federation.submit("brain", [north], backoffLimit=1, waitForRepair=True)
+    federation.submit("brain", [north], backoffLimit=1)
     assert (
         "--wait-for-repair"
         in the_pod(federation.hub, federation.namespace, "aggregator")["spec"]["containers"][0]["args"]

@@ -73,7 +73,7 @@ def test_a_site_of_the_previous_release_approves_queues_suspends_and_completes_j
         == list(releases.VERSIONS)[-1]
     )
     for name in ("first", "second"):
-        federation.submit(name, [north], resources={"gpu": {"upTo": 4}}, waitForRepair=True)
+        federation.submit(name, [north], resources={"gpu": {"upTo": 4}})
     federation.wait_for("first", "Running", "True", "WaitingForAdmission")
 
     federation.approve("first", north)

@@ -53,7 +53,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} has fewer connected sites than its quorum'
-      description: The number of connected training sites is {{ $value }}. The job waits for disconnected sites, without a limit unless it sets activeDeadlineSeconds. It fails if revoked sites leave no quorum, or failed ones unless it sets waitForRepair.
+      description: The number of connected training sites is {{ $value }}. The job waits for disconnected sites, without a limit unless it sets activeDeadlineSeconds. It fails if revoked sites leave no quorum, or failed ones if waitForRepair is false.
       runbook_url: docs/reference/alerts.md#fedwardquorumatrisk
 
   - alert: FedwardRoundStuck

@@ -304,18 +304,7 @@ class JobFile:
     def manifest(self) -> str:
         """Return what a hub needs of the file as YAML: the job and its code, without sites and folders."""
         kept = [each for each in self.documents if each["kind"] in ("FederatedJob", "ConfigMap")]
-        return yaml_text.dump_all([_for_a_hub(each) for each in kept])
-
-
-def _for_a_hub(document: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a manifest in which a FederatedJob has `waitForRepair: true`, unless it sets that field itself.
-
-    On a cluster it is better that a job waits until a fault is repaired, because replacing a failed job would need new
-    approvals from the hospitals.
-    """
-    if document["kind"] != "FederatedJob" or "waitForRepair" in document["spec"]:
-        return document
-    return {**document, "spec": {**document["spec"], "waitForRepair": True}}
+        return yaml_text.dump_all(kept)
 
 
 def _sha256(file: Path) -> str:

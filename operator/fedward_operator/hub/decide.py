@@ -251,8 +251,8 @@ def _with_advice(seen: Observed, ended: Decision) -> Decision:
     if ended.why is None or ended.why.reason != Reason.QUORUM_LOST:
         return ended
     advice = "To try again, apply the job under a new name. Keep this job, because deleting it also deletes its model"
-    if not seen.spec.wait_for_repair:
-        advice += ". With waitForRepair: true, a job waits for a failed site instead of ending"
+    if not seen.spec.waits_for_repair:
+        advice += ". Without waitForRepair: false, a job waits for a failed site instead of ending"
     return replace(ended, why=Problem(ended.why.reason, f"{ended.why.message}. {advice}"))
 
 

@@ -120,7 +120,7 @@ def aggregator_job(
             *("--plan", "/plan/plan.json", "--attempt", str(attempt), "--state", "/state", "--tls", "/tls"),
             *("--listen", f"0.0.0.0:{PORT}", "--metrics", f"0.0.0.0:{METRICS_PORT}"),
             *("--initial", "/initial/model.safetensors"),
-            *(["--wait-for-repair"] if spec.wait_for_repair else []),
+            *(["--wait-for-repair"] if spec.waits_for_repair else []),
             *(["--firm-deadline"] if has_firm_deadline(given_fields(spec)) else []),
         ],
         mounts=[_PLAN, mount("tmp", TMP), mount("state"), mount("initial", read=True), mount("tls", read=True)],

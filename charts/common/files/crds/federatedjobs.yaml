@@ -1413,7 +1413,8 @@ spec:
                 maximum: 100
               waitForRepair:
                 type: boolean
-                description: If failed sites leave no quorum, wait for their repair instead of failing; not in local runs
+                description: If failed sites leave no quorum, wait for their repair (the default); with false the job fails,
+                  as a local run always does
             x-kubernetes-validations:
             - rule: has(self.model.auto) || has(self.rounds.count)
               message: rounds.count is required, unless model.auto chooses it

@@ -146,8 +146,14 @@ class FederatedJobSpec(migrations.JobFields):
     wait_for_repair: bool | None = Field(
         None,
         exclude_if=is_unset,
-        description="If failed sites leave no quorum, wait for their repair instead of failing; not in local runs",
+        description="If failed sites leave no quorum, wait for their repair (the default); with false the job fails, "
+        "as a local run always does",
     )
+
+    @property
+    def waits_for_repair(self) -> bool:
+        """Whether the job outlasts failed sites. It does by default, because a new job would need new approvals."""
+        return self.wait_for_repair is not False
 
     @property
     def built_in_task(self) -> BuiltInTask | None:

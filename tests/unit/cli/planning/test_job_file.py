@@ -102,7 +102,6 @@ def test_a_bundle_is_read_from_its_config_map(good, write):
     bundle = job.plan().model.bundle
     assert bundle.files == {"train.json": '{"epochs": 1}\n'}
     assert [each["kind"] for each in yaml.safe_load_all(job.manifest())] == ["FederatedJob", "ConfigMap"]
-    assert next(yaml.safe_load_all(job.manifest()))["spec"]["waitForRepair"] is True
 
 
 def test_a_file_for_a_hub_has_a_plan_but_cannot_run_locally(good, write):

@@ -129,6 +129,12 @@ def test_a_disrupted_aggregator_is_restarted_but_not_one_whose_job_failed():
     assert disrupted == {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}
 
 
+@pytest.mark.parametrize(("given", "waits"), [({}, True), ({"waitForRepair": False}, False)])
+def test_an_aggregator_waits_for_repairs_unless_its_job_declines(given, waits):
+    job = resources.aggregator_job(OWNER, spec(**given), 1, SETTINGS)
+    assert ("--wait-for-repair" in job["spec"]["template"]["spec"]["containers"][0]["args"]) == waits
+
+
 def test_a_jobs_pod_template_has_no_effect_at_the_hub():
     asked = {"nodeSelector": {"a": "b"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "urgent"}
     plain, demanding = (
