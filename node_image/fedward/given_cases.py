@@ -14,6 +14,7 @@ from pathlib import Path
 from fedward.declarations import Declarations, Declared, paths_in
 from fedward_protocol.datasets.enrolment import Candidate
 from fedward_protocol.datasets.file_digests import FileDigests
+from fedward_protocol.datasets.opt_out_matching import without_ending
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.splits import Split
 
@@ -62,9 +63,17 @@ def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarati
         if known and has_names:
             named = replace(_candidate(own_files or known.files, patient, root), name=known.name, former_name=own.name)
         if declared and declared.has_patient:
-            named = replace(named, patient=declared.patient)
+            named = replace(named, patient=declared.patient, has_patient_id=True)
+        elif names_patients and not _is_named_after_case(patient, own_files, declared):
+            named = replace(named, has_patient_id=True)
         given.append(GivenCase(own, named, declared))
     return given
+
+
+def _is_named_after_case(patient: str, files: Sequence[Path], declared: Declared | None) -> bool:
+    """Return whether a program's name for a patient only repeats that of the case or of one of its files."""
+    name = without_ending(Path(patient).name)
+    return name in (without_ending(file.name) for file in files) or (declared is not None and declared.name == patient)
 
 
 def with_all_names(

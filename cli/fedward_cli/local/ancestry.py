@@ -26,7 +26,7 @@ from fedward_protocol.datasets.enrolment import EarlierCases
 from fedward_protocol.plan import Plan
 
 _OTHER_DATA = "another folder"
-"""A placeholder dataset name, which makes a gateway match patients by their scans and not by their names."""
+"""A placeholder dataset name, which makes a gateway match patients only by their scans and their declared IDs."""
 
 
 def adopt_cohorts(folder: Folder, plan: Plan) -> None:

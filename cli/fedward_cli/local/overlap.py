@@ -133,7 +133,7 @@ def overlap_with_ancestors(folder: Folder, plan: Plan, cohorts: Mapping[str, Coh
     for site, cohort in scored:
         known: list[Member] = []
         for other, of_other in earlier:
-            known += of_other.as_earlier(is_same_dataset=other.data == site.data)
+            known += of_other.as_earlier(is_same_dataset=other.data == site.data, is_same_site=other.name == site.name)
         uses = earlier_uses(cohort.members, known)
         overlap.known[site.name] = {member.case for member in cohort.members if member.patient in uses}
         only_validates = _is_pool_of_validation(site)

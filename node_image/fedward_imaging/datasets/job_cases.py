@@ -15,6 +15,7 @@ from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, T
 from fedward_imaging.datasets.opened.dataset import CheckedDataset, PlacedCase
 from fedward_imaging.datasets.splits.members import checked_candidate
+from fedward_imaging.datasets.splits.patients import has_patient_id
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.enrolment import Candidate, EarlierCases
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -148,12 +149,15 @@ def count_differences(checked: CheckedDataset[T], key: bytes, cohort: Cohort) ->
 
 
 def _candidates(checked: CheckedDataset[T]) -> list[Candidate]:
-    declared = checked.dataset.declared()
-    candidates = [
-        checked_candidate(each.checked, each.patient, each.split, is_listed_for_test=own.split == Split.TEST)
-        for each, own in zip(checked.cases, declared, strict=True)
-    ]
-    return [replace(each, drawn_with=checked.drawn_with.get(each.patient)) for each in candidates]
+    dataset = checked.dataset
+    candidates = []
+    for each, own in zip(checked.cases, dataset.declared(), strict=True):
+        candidate = checked_candidate(
+            each.checked, each.patient, each.split, is_listed_for_test=own.split == Split.TEST
+        )
+        has_id = has_patient_id(each.case, dataset.table, dataset.selection.data)
+        candidates.append(replace(candidate, drawn_with=checked.drawn_with.get(each.patient), has_patient_id=has_id))
+    return candidates
 
 
 def _members(checked: CheckedDataset[T]) -> list[Listed[T]]:

@@ -81,6 +81,7 @@ class Member:
             if unknown or erased.
         latest: the same when the case was last read; empty if that equals `content`.
         spacing: the fingerprint of the voxels' size at the job's start; empty if unknown or erased.
+        has_patient_id: the patient's name is a declared ID, and not just that of a file; None if unknown.
     """
 
     case: Pseudonym
@@ -94,6 +95,7 @@ class Member:
     content: Pseudonym = ""
     latest: Pseudonym = ""
     spacing: Pseudonym = ""
+    has_patient_id: bool | None = None
 
     @property
     def last_content(self) -> str:
@@ -192,13 +194,24 @@ class Cohort:
         )
         return replace(self, members=tuple(members))
 
-    def as_earlier(self, *, is_same_dataset: bool) -> tuple[Member, ...]:
-        """Return the members for a job that continues this one.
+    def as_earlier(self, *, is_same_dataset: bool, is_same_site: bool = True) -> tuple[Member, ...]:
+        """Return the members for a job that continues this one, with only the names that still identify them.
 
-        In another dataset the same name is another patient, but the same scan is not.
+        A scan identifies its patient everywhere, a declared ID within its site, and a file's name within its dataset.
         """
         members = self.without_other_names().members
-        return members if is_same_dataset else tuple(replace(each, case="", patient="") for each in members)
+        if is_same_dataset:
+            return members
+        cases = {each.case for each in members}
+
+        def keeps_patient(member: Member) -> bool:
+            if member.has_patient_id is None:
+                # A patient who is not declared is named after a case.
+                return is_same_site and member.patient not in cases
+            return is_same_site and member.has_patient_id
+
+        pairs = zip(members, map(keeps_patient, self.members), strict=True)
+        return tuple(replace(each, case="", patient=each.patient if is_kept else "") for each, is_kept in pairs)
 
     def follows(self, before: Cohort) -> bool:
         """Return whether this cohort has the same members and split as `before`, except for further opt-outs."""

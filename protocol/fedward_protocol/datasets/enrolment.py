@@ -10,7 +10,7 @@ import logging
 import os
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from fedward_protocol.datasets.cohort import MOST_NBYTES, Changes, Cohort, Member, key_id, pseudonym, sealed
@@ -117,6 +117,7 @@ class Candidate:
         content: a SHA-256 of all that the case means, which ignores its files' times and its labels' numbers; empty
             if that cannot be known.
         spacing: the size of the scans' voxels, if it is known.
+        has_patient_id: `patient` is a declared ID, and so means the same person in the site's other datasets.
     """
 
     name: str
@@ -136,6 +137,7 @@ class Candidate:
     drawn_with: str | None = None
     content: str = ""
     spacing: str = ""
+    has_patient_id: bool = field(default=False, compare=False)
 
     def named(self, root: Path) -> Named:
         """Return the names that opt-outs are matched with. Paths are relative to `root`."""
@@ -503,6 +505,7 @@ class Enrolment:
             label=self._label_fingerprint(case),
             content=self._sealed_content(case),
             spacing=self._pseudonym(case.spacing and f"{case.name}\0{case.spacing}"),
+            has_patient_id=case.has_patient_id,
         )
 
     def _sealed_content(self, case: Candidate) -> str:

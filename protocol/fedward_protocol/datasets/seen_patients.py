@@ -38,12 +38,16 @@ def strongest_use(uses: Iterable[Split | None]) -> Split | None:
 def earlier_uses(members: Collection[Member], earlier: Collection[Member]) -> dict[str, Split]:
     """Return the strongest use that the `earlier` jobs made of each patient, by the patient's pseudonym.
 
-    A patient is recognised by their name, or by the name or the scan of any of their cases.
+    A patient is recognised by their name, or by the name or the scan of any of their cases. An earlier member without
+    a case is of another dataset, so its patient's ID means only a patient whose ID is declared too.
     """
     present = {identifier for member in members for identifier in _identifiers(member)}
     recorded = {identifier for member in earlier for identifier in _identifiers(member)}
     by_identifier: dict[tuple[str, str], Split] = {}
+    by_patient_id: dict[str, Split] = {}
     for member in earlier:
+        if member.patient and not member.case:
+            add_use(by_patient_id, member.patient, member.split)
         for kind, name in _identifiers(member):
             add_use(by_identifier, (kind, name), member.split)
             as_other_kind = (_OTHER_KIND.get(kind, kind), name)
@@ -54,6 +58,8 @@ def earlier_uses(members: Collection[Member], earlier: Collection[Member]) -> di
             add_use(by_identifier, as_other_kind, member.split)
     by_patient: dict[str, Split] = {}
     for member in members:
+        if member.has_patient_id is not False:
+            add_use(by_patient, member.patient, by_patient_id.get(member.patient))
         for identifier in _identifiers(member):
             add_use(by_patient, member.patient, by_identifier.get(identifier))
     return by_patient
@@ -76,6 +82,6 @@ def add_use(uses: dict[_Key, Split], key: _Key, use: Split | None) -> None:
 
 
 def _identifiers(member: Member) -> set[tuple[str, str]]:
-    by_kind = {"case": member.case, "patient": member.patient, "scan": member.image}
-    # An erased fingerprint is empty, and so are the names from another dataset.
+    by_kind = {"case": member.case, "patient": member.case and member.patient, "scan": member.image}
+    # An erased fingerprint is empty, and so is the name of a case from another dataset.
     return {(kind, name) for kind, name in by_kind.items() if name}

@@ -63,9 +63,14 @@ def _group(cases: Sequence[Case], matched: Sequence[str | None], defaults: Seque
 
 def has_declared_patient(case: Case, table: CaseTable, data: Data) -> bool:
     """Return whether it is known which other cases of the dataset belong to the patient of `case`."""
-    if origin := table.origins.get(case.name):
-        table, case = origin.table, origin.case
-    return table.has_distinct_patients or _is_named(case, data.patient_pattern)
+    origin = table.origins.get(case.name)
+    return (origin.table if origin else table).has_distinct_patients or has_patient_id(case, table, data)
+
+
+def has_patient_id(case: Case, table: CaseTable, data: Data) -> bool:
+    """Return whether a table, a pattern or a convention names the patient of `case`."""
+    origin = table.origins.get(case.name)
+    return _is_named(origin.case if origin else case, data.patient_pattern)
 
 
 def _is_named(case: Case, pattern: str | None) -> bool:

@@ -6,6 +6,7 @@ import os
 import pickle
 import shutil
 from contextlib import nullcontext
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -244,6 +245,34 @@ def test_a_patient_who_is_now_named_after_their_earlier_case_keeps_their_split(t
     earlier = EarlierCases(KEY, members_of([Candidate("scan", "ann", "training")]))
     enrolment = Enrolment(tmp_path, has_test=True, is_external=False)
     assert enrolment.predict([Candidate("slices/1", "scan", "test")], earlier) == ["training"]
+
+
+@pytest.mark.parametrize("way", ["cases", "paths"])
+@pytest.mark.parametrize(
+    ("declares_first", "declares_later", "is_remembered"),
+    [(True, True, True), (True, False, False), (False, True, False), (False, False, False)],
+)
+def test_in_another_folder_equal_ids_are_one_patient_and_equal_file_names_are_not(
+    data, cohort, way, declares_first, declares_later, is_remembered
+):
+    def read(*, declares):
+        patients = {"patients": {name: name for name in NAMES}} if declares else {}
+        describe(data, setAside=[], **patients)
+        WAYS[way](data)
+        return Cohort.parse(cohort.found.read_bytes())
+
+    for name in ("labels.csv", "opt-out.txt", "split.json"):
+        (data / name).unlink()
+    first = read(declares=declares_first)
+    trained = replace(first, members=tuple(replace(each, split="training", image="") for each in first.members))
+    write_file(cohort.fixed, Cohort(first.key, earlier=trained.as_earlier(is_same_dataset=False)).to_json())
+    assert (read(declares=declares_later).patients("training") == len(NAMES)) == is_remembered
+
+
+@pytest.mark.parametrize(("is_same_site", "patients"), [(True, ["a" * 16, ""]), (False, ["", ""])])
+def test_a_cohort_of_0_13_passes_on_the_patients_who_are_not_named_after_a_case(is_same_site, patients):
+    stored = Cohort(members=(Member("b" * 16, "a" * 16, "training"), Member("c" * 16, "c" * 16, "training")))
+    assert [each.patient for each in stored.as_earlier(is_same_dataset=False, is_same_site=is_same_site)] == patients
 
 
 def test_a_studys_test_case_does_not_train_after_its_patient_is_renamed():
