@@ -40,7 +40,6 @@ class Suspicion:
         patients: the suspected patient of each case, by its first image file.
         sign: what shows them, such as "their folders". It may leave the site.
         remedy, setting: how to declare them, and the line of dataset.json for that.
-        rests_on_classes: only the cases' classes make a column look like patients.
         joins_declared: it holds although the cases have declared patients.
         column: the heading of the column that shows them, if one does.
     """
@@ -49,7 +48,6 @@ class Suspicion:
     sign: str
     remedy: str
     setting: str = ""
-    rests_on_classes: bool = False
     joins_declared: bool = False
     column: str = ""
 

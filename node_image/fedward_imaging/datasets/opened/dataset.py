@@ -36,7 +36,7 @@ from fedward_imaging.datasets.splits.split import (
     split_cases,
     without_unscorable_groups,
 )
-from fedward_imaging.datasets.splits.suspects import Suspects, find_suspects, suspect_notices
+from fedward_imaging.datasets.splits.suspects import Suspects, check_suspects, find_suspects, suspect_notices
 from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice, without_known_patient
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
@@ -254,13 +254,20 @@ class Dataset:
         check_offered(self.table, self.channels)
 
     def check_patients(self) -> None:
-        """Refuse to draw a new split through patients whom the dataset has meant to declare."""
+        """Refuse to draw a new split through patients whom the dataset has meant to declare, or may have to."""
         if self.selection.is_external or self.enrolment.has_begun():
             return
         pairs = zip(self.table.cases, self.declared(), strict=True)
         drawn = [case for case, row in pairs if row.split is Split.UNDECIDED and not row.exclusion]
         labelled = [case for case in drawn if case.is_labelled]
-        check_patients_are_known(self.table, self.selection.data, labelled)
+        data = self.selection.data
+        check_patients_are_known(self.table, data, labelled)
+        suspects = self.suspects
+        if not self.selection.joins_near_copies and any(each.are_too_large for each in suspects):
+            # A private job stops only where the data check does, which tells a class's prefix from a patient's.
+            suspects = find_suspects(self.table, data, may_use_classes=True)
+        undeclared = {case.name for case in labelled if not has_declared_patient(case, self.table, data)}
+        check_suspects(self.table, suspects, undeclared)
 
     def exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
         """Exclude those of the checked cases that repeat an excluded case."""

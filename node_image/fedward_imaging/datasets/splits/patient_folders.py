@@ -15,6 +15,8 @@ from fedward_protocol.datasets.classes import class_name
 
 _MIN_PATIENTS = 3
 MANY_PATIENTS = 10
+HANDFUL = 5
+"""So few scans may be taken for one patient's, however small the site is."""
 _MIN_NAMED = 6
 """The fewest folders without numbers that can be patients. Fewer are more likely classes or centres."""
 _FEW_SCANS = 20
@@ -28,6 +30,15 @@ _BIDS_FILE = re.compile(r"sub-[^_]+(?=_)")
 _PERIOD = re.compile(r"([^\W\d_]+[\W_]*)?(19[89]|20[0-3])\d([\W_]?(0[1-9]|1[0-2]|q[1-4])|[\W_]\D+)?", re.IGNORECASE)
 _PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)(?=[\W_\d])\D*\d*\D*", re.IGNORECASE)
 """Matches the folder of a centre, such as site1. A name with a second number, such as site1_007, is a patient."""
+
+
+def is_too_large(group: int, site: int) -> bool:
+    """Return whether a guess may not take `group` of a `site`'s cases for one patient.
+
+    A wrong guess about a small group only makes the split coarser. A large one may be a centre or a class, which would
+    then be missing from training, or be all that is tested.
+    """
+    return group > max(HANDFUL, site / MANY_PATIENTS)
 
 
 def are_parts(names: Sequence[str]) -> bool:

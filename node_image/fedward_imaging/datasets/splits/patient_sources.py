@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
@@ -222,13 +222,12 @@ def _folder_patients(
     folders = folders_of(snapshot.description.folder, first.files[0])
     level = folders.index(name) + 1 if name in folders else 1
     found = [Given.by(f"the folders of level {level}", cases, names)]
-    distinct = {name for _, name in members}
+    distinct = Counter(name for _, name in members)
     are_collections = patient_folders.are_collections(distinct)
     may_be_portions = patient_folders.may_be_portions(root, members)
-    if not (are_collections or may_be_portions) and patient_folders.are_surely_patients(members):
-        return found
     if is_given:
-        return []
+        are_sure = not (are_collections or may_be_portions) and patient_folders.are_surely_patients(members)
+        return found if are_sure else []
     choices = [
         f"{setting('patientFolder', 0)} if no folder is a patient",
         f"{setting('patientFolder', level)} if {name} is one",
@@ -236,7 +235,8 @@ def _folder_patients(
     # Trials number their patients from 2001 too, and many folders give a sound split whatever they are.
     if are_collections and len(distinct) < patient_folders.MANY_PATIENTS:
         raise competing("folders that are named like years or centres may hold one patient each, or many", choices)
-    if may_be_portions:
+    is_too_large = patient_folders.is_too_large(max(distinct.values()), len(cases))
+    if may_be_portions or (is_too_large and not patient_folders.are_named_patients(distinct)):
         if len(folders) > level and not is_container(folders[level]):
             choices.append(f"{setting('patientFolder', level + 1)} if {folders[level]} is one")
         raise competing("numbered folders with many scans may hold one patient each, or many", choices)

@@ -6,7 +6,8 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
-from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_collections, are_named_patients
+from fedward_imaging.datasets.parsing.split_names import split_named
+from fedward_imaging.datasets.splits.patient_folders import HANDFUL, MANY_PATIENTS, are_named_patients
 
 _LAST_PART = re.compile(r"(?<=.)(?i:[-_ ](?:l|r|left|right))?[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
 """What follows the last separator, with a side before it as in smith_L_CC, or one letter after a number."""
@@ -18,10 +19,6 @@ _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
 _TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")
 """A barcode of The Cancer Genome Atlas begins with the centre and the patient."""
 _PATIENT_AFTER_SLICE = re.compile(r"(?i)^(?:slice|frame|tile|patch)[-_ ]?\d+[-_ ]((?:p|pat|patient|case)[-_ ]?\d+)")
-_MAX_VISITS = 20
-"""The most visits that a patient has on average, where only few are named. Larger groups are more likely centres."""
-_FEW = 5
-"""Fewer words than this, each before more names than this, are as likely centres as patients."""
 _CATEGORY = re.compile(
     r"(?<![a-z])(?:(?:site|cent(?:er|re)|hospital|clinic|scanner|vendor|cohort|batch|fold|class|grade)"
     r"[\W_]?(?:[a-z]+|\d{1,2}(?!\d))?"
@@ -29,18 +26,12 @@ _CATEGORY = re.compile(
     r"|siemens|philips|ge|canon|toshiba|hologic|ct|mri?|pet|us|img|image|scan|case|train|training)(?![a-z]))"
 )
 """Matches the words of a name that stand for a centre, a scanner or a diagnosis."""
-_PATTERNS = {
-    "^([^0-9]*[0-9]+)": "a case's name up to the end of its first number",
-    "^([^0-9]*[0-9]+[^0-9]+[0-9]+)": "a case's name up to the end of its second number",
-    "^(.+)[-_. ]": "a case's name without its last part",
-}
 
 
-def suspected_visits(names: Sequence[str]) -> tuple[list[set[str]], list[set[str]]]:
-    """Return the groups of names that are likely one patient's, and those that may as well be a centre's."""
+def suspected_visits(names: Sequence[str]) -> list[set[str]]:
+    """Return the groups of names that begin alike, and so may be one patient's."""
     patients = {name: patient for name in names if (patient := _evident_patient(name))}
-    likely = [group for group in _by_stem(patients).values() if len(group) > 1]
-    doubtful: list[set[str]] = []
+    groups = list(_by_stem(patients).values())
     names = [name for name in names if name not in patients]
     originals = {_code_as_number(name, letters): name for name, letters in _code_letters(names).items()}
     numbered = list(originals)
@@ -48,43 +39,17 @@ def suspected_visits(names: Sequence[str]) -> tuple[list[set[str]], list[set[str
     if not _are_first_visits(names):
         readings.append(_up_to_first_number(numbered))
     for stems in readings:
-        groups = {stem: group for stem, group in _by_stem(stems).items() if not is_category(stem)}
-        are_patients = _are_patients(groups)
-        for stem, group in groups.items():
-            is_most_of_site = 2 * len(group) > len(names) and len(group) > _FEW
-            if len(group) < 2 or (is_most_of_site and not are_named_patients([stem])):
-                continue
-            if are_patients:
-                likely.append({originals[name] for name in group})
-            elif len(group) <= _MAX_VISITS or _has_number(stem):
-                doubtful.append({originals[name] for name in group})
-    return _without_repeats(likely), _without_repeats(doubtful)
+        for stem, group in _by_stem(stems).items():
+            # What most names begin with, as ISIC does, names the collection, and so does a word such as "test".
+            is_collection = (2 * len(group) > len(names) and not are_named_patients([stem])) or split_named(stem)
+            if not (is_category(stem) or (is_collection and len(group) > HANDFUL)):
+                groups.append({originals[name] for name in group})
+    return [set(group) for group in dict.fromkeys(map(frozenset, groups)) if len(group) > 1]
 
 
 def is_category(name: str) -> bool:
     """Return whether a prefix or a folder only names a centre, a scanner or a diagnosis, as siteA_benign does."""
     return not re.search(r"[^\W_]", _CATEGORY.sub("", name.lower()))
-
-
-def pattern_of_visits(names: Sequence[str], suspects: Sequence[str]) -> tuple[str, str] | None:
-    """Return a "patientPattern" that fits all `names` and groups the `suspects`, and its meaning in words.
-
-    One that groups nothing else is preferred. Another is returned only if its groups are small enough for patients.
-    """
-    if not suspects:
-        return None
-    wider = None
-    for pattern, meaning in _PATTERNS.items():
-        patients = {name: match[1] for name in names if (match := re.search(pattern, name))}
-        sizes = Counter(patients.values())
-        grouped = {name for name, patient in patients.items() if sizes[patient] > 1}
-        if patients.keys() != set(names) or len(sizes) < 2:
-            continue
-        if grouped == set(suspects):
-            return pattern, meaning
-        if grouped > set(suspects) and max(sizes.values()) <= _MAX_VISITS:
-            wider = wider or (pattern, meaning)
-    return wider
 
 
 def _evident_patient(name: str) -> str | None:
@@ -102,26 +67,8 @@ def _by_stem(stems: Mapping[str, str]) -> dict[str, set[str]]:
     return groups
 
 
-def _without_repeats(groups: Sequence[set[str]]) -> list[set[str]]:
-    return list(map(set, dict.fromkeys(map(frozenset, groups))))
-
-
 def _has_number(text: str) -> bool:
     return any(map(str.isdecimal, text))
-
-
-def _are_patients(groups: Mapping[str, set[str]]) -> bool:
-    """Return whether the names' beginnings are more likely patients than centres, by their number and size."""
-    if len(groups) >= MANY_PATIENTS or are_named_patients(groups):
-        return True
-    sizes = [len(group) for group in groups.values()]
-    if max(sizes) <= _FEW:
-        return True
-    are_enough = len(groups) >= _FEW
-    are_small = sum(sizes) <= _MAX_VISITS * len(groups)
-    if all(map(_has_number, groups)):
-        return (are_enough or are_small) and not are_collections(groups)
-    return are_enough and are_small
 
 
 def _are_first_visits(names: Sequence[str]) -> bool:

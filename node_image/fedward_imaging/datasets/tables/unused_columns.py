@@ -6,9 +6,8 @@ column that selects among a patient's scans may leave some without a row.
 
 from __future__ import annotations
 
-import math
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
@@ -29,9 +28,6 @@ from fedward_protocol.text import listed
 _MIN_GROUPS = 5
 _MAX_GROUP_SIZE = 30
 """The largest mean number of cases per value in a column of patients. Larger groups are categories, like scanners."""
-_OF_ONE_CLASS = 0.9
-_CHANCE = 1e-3
-"""The significance level for the finding that rows with the same value in a column also have the same class."""
 _CODE = re.compile(r"[^\W\d_]+[\W_]?\d{2,}[\w.-]*")
 _MANY_BLANKS = 0.1
 _TICKS = frozenset(("1", "x", "y", "yes", "ja", "true", "+", "pos", "positive", "present"))
@@ -58,7 +54,6 @@ def suspected_column(table: Table, unused: Sequence[int], cases: Sequence[Case])
         "a column that seems to contain patient IDs",
         "If it identifies patients, add to dataset.json:",
         setting("patientColumn", table.columns[best]),
-        rests_on_classes=likeness[best] == 1,
         column=table.columns[best],
     )
     return (suspicion,)
@@ -171,17 +166,18 @@ def _are_numbers(values: set[str]) -> bool:
 
 
 def _patient_likeness(name: str, cells: Sequence[str], cases: Sequence[Case]) -> int:
-    """Score how much a column looks like patient identifiers, from 0 (not at all) to 7.
+    """Score how much a column looks like patient identifiers, from 0 (not at all) to 3.
 
-    The signs are its name, values that look like codes, and groups of rows that share a class.
+    The signs are its name, and many values that look like codes. That its rows share a class is no sign, because
+    the rows of a subtype do that too.
     """
     groups = defaultdict(list)
     for cell, case in zip(cells, cases, strict=True):
         if columns.class_in(cell):
             groups[cell].append(case)
     # Rows that repeat, or that label several views, join nothing new.
-    joining = [group for group in groups.values() if len({case.lines[0] for case in group}) > 1]
-    if len(groups) < 2 or not joining or not name:
+    joins_rows = any(len({case.lines[0] for case in group}) > 1 for group in groups.values())
+    if len(groups) < 2 or not joins_rows or not name:
         return 0
     is_named = has_role(name, columns.PERHAPS_PATIENT)
     if not is_named and not (len(groups) >= _MIN_GROUPS and _MAX_GROUP_SIZE * len(groups) >= len(cases) > 0):
@@ -189,22 +185,5 @@ def _patient_likeness(name: str, cells: Sequence[str], cases: Sequence[Case]) ->
     is_sparse = 2 * sum(map(len, groups.values())) < len(cases)
     are_many = 4 * len(groups) >= len(cases) or len(groups) > 8 * _MIN_GROUPS
     are_codes = folder_words(name)[-1:] == ("id",) or all(map(_CODE.fullmatch, groups))
-    has_one_class = _are_of_one_class(joining, cases)
-    is_suspect = is_named or (are_many and not is_sparse and (are_codes or has_one_class))
-    return 4 * is_named + 2 * are_codes + has_one_class if is_suspect else 0
-
-
-def _are_of_one_class(groups: Sequence[Sequence[Case]], cases: Sequence[Case]) -> bool:
-    """Return whether nearly all groups have a single class each, more often than chance would explain."""
-
-    def classes(case: Case) -> frozenset[tuple[str, str]]:
-        return frozenset(case.classes.items())
-
-    shares = [count / len(cases) for count in Counter(map(classes, cases)).values()]
-    pure = [group for group in groups if len(set(map(classes, group))) == 1]
-    sizes = Counter(map(len, pure))
-    chances = {size: max(sum(share**size for share in shares), 1e-300) for size in {*map(len, groups)}}
-    expected = sum(chances[len(group)] for group in groups)
-    is_beyond_chance = sum(count * math.log(chances[size]) for size, count in sizes.items()) < math.log(_CHANCE)
-    mixed = len(groups) - len(pure)
-    return len(pure) >= _OF_ONE_CLASS * len(groups) and is_beyond_chance and 4 * mixed <= len(groups) - expected
+    is_suspect = is_named or (are_many and are_codes and not is_sparse)
+    return 2 * is_named + are_codes if is_suspect else 0

@@ -178,8 +178,8 @@ def test_the_data_set_and_the_job_both_keep_cases_together(tmp_path):
 
 @pytest.mark.parametrize("form", ["P{}_TP{}", "P{}V{}", "study3_{}_2020-0{}-01_ct"])
 def test_visits_are_suspected(form, tmp_path):
-    names = [form.format(patient, visit) for patient in range(3) for visit in range(6)]
-    assert warnings_of(nnunet(tmp_path, names)) == {"SamePatientSuspected": 18}
+    names = [form.format(patient, visit) for patient in range(3) for visit in range(5)]
+    assert warnings_of(nnunet(tmp_path, names)) == {"SamePatientSuspected": 15}
 
 
 def test_suspected_visits_get_a_line_to_paste(tmp_path):
@@ -244,8 +244,7 @@ NUMBERED = ["DU5849", "DU5851", "DU6399", "DU7008", "DU7013", "DU8162"]
     ],
 )
 def test_visits_are_told_from_similar_codes(names, suspects):
-    likely, _ = suspected_visits(names)
-    assert set().union(*likely) == set(suspects)
+    assert set().union(*suspected_visits(names)) == set(suspects)
 
 
 def test_a_patient_counts_once_in_any_letter_case_and_other_spellings_get_a_warning(tmp_path):

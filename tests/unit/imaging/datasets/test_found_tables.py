@@ -182,7 +182,7 @@ def test_a_table_without_a_header_is_refused_as_that(wards):
 @pytest.mark.parametrize(
     ("cells", "is_suspect"),
     [
-        ([n // 2 * 7 for n in range(40)], True),
+        ([n // 2 * 7 for n in range(40)], False),
         ([f"K-{100 + n % 20}" for n in range(40)], True),
         ([30 + n % 19 for n in range(40)], False),
         ([("arm", "leg", "back")[n % 3] for n in range(40)], False),

@@ -1,6 +1,7 @@
 """Cases that seem to be one patient's share a drawn split, and names that only look alike do not."""
 
 import json
+import re
 
 import pytest
 from PIL import Image
@@ -58,9 +59,9 @@ def about_suspects(found):
     [
         numbered([f"P{number:03}" for number in range(8)], 3, "{}_{}"),
         numbered([f"P{number:03}" for number in range(8)], 3, "{}V{}"),
-        numbered(["P001", "P002", "P003"], 25),
+        numbered([f"P{number:03}" for number in range(10)], 7),
         numbered(WORDS[:6], 4),
-        numbered(WORDS[:1], 22) + numbered(WORDS[1:], 3),
+        numbered(WORDS[:1], 5) + numbered(WORDS[1:], 2),
         numbered([*WORDS[:7], "test"], 3),
     ],
     ids=["visits", "glued visits", "slices", "initials", "a large patient", "a patient named test"],
@@ -84,22 +85,85 @@ def test_suspects_share_a_split_and_stay_different_patients(tmp_path, names, is_
         (numbered(["Siemens", "Philips", "GE"], 4), {}),
         (numbered(["IMG"], 12), {}),
         (numbered(["case"], 12), {}),
-        (numbered(["berlin", "paris"], 21), {}),
+        (numbered(["ISIC"], 20), {}),
+        (numbered(WORDS[:2], 8), {"diagnosis": lambda name: f"kind{WORDS.index(name[:4])}"}),
         (numbered(WORDS[:5], 4), {"diagnosis": lambda name: f"kind{WORDS.index(name[:4])}"}),
         (numbered(WORDS[:5], 4), {"scanner": lambda name: f"model {WORDS.index(name[:4])}"}),
     ],
-    ids=["classes", "sites", "centres", "vendors", "camera", "cases", "towns", "codes of classes", "codes of scanners"],
+    ids=["classes", "sites", "centres", "vendors", "camera", "cases", "archive", "2 codes", "5 codes", "scanners"],
 )
 def test_a_prefix_of_a_class_a_scanner_or_a_centre_is_no_patient(tmp_path, names, columns):
     found = checked(write(tmp_path, names, **columns))
     assert (found.drawn_with, about_suspects(found)) == ({}, [])
 
 
-def test_a_few_large_groups_are_left_to_the_user(tmp_path):
+LARGE_GROUPS = {
+    "towns": (numbered(["berlin", "paris"], 21), {}, 2),
+    "centres": (numbered([f"LCTSC-Train-S{centre}" for centre in (1, 2, 3)], 12, "{}-{:03}"), {}, 3),
+    "slices": (numbered(["P001", "P002", "P003"], 6), {}, 3),
+    "just over a tenth": (numbered(WORDS[:1], 7) + numbered(WORDS[1:], 6), {}, 10),
+    "a column": (numbered(["IMG"], 24), {"PatientName": lambda name: WORDS[int(name[-3:]) % 3]}, 3),
+    "numbered folders": ([f"S{number // 6}/{number}" for number in range(18)], {}, 3),
+    "named folders": ([f"{WORDS[number // 6]}/{number}" for number in range(36)], {}, 6),
+}
+
+
+def lines_in(text):
+    return [json.loads(f"{{{line}}}") for line in re.findall(r'"\w+": (?:"[^"]*"|\w+)', text)]
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+@pytest.mark.parametrize(("names", "columns", "patients"), LARGE_GROUPS.values(), ids=LARGE_GROUPS)
+def test_a_large_group_stops_with_a_declaration_for_each_reading(tmp_path, names, columns, patients, is_private):
+    with pytest.raises(RefusedError) as refused:
+        checked(write(tmp_path, names, **columns), joins_near_copies=not is_private)
+    assert not re.search("berlin|LCTSC|P001|ALWI|IMG|PatientName|S0", str(refused.value))
+
+    counts = []
+    for line in lines_in(explain(refused.value)):
+        (tmp_path / "dataset.json").write_text(json.dumps(line))
+        counts.append(len({each.patient for each in checked(tmp_path).cases}))
+    assert counts == [len(names), patients]
+
+
+def test_small_groups_of_two_signs_do_not_chain_into_a_large_one(tmp_path):
+    names = numbered(WORDS, 2)
+    write(tmp_path, names, lesion_id=lambda name: f"L{(names.index(name) + 1) // 2:03}")
+    with pytest.raises(RefusedError, match="oneCasePerPatient"):
+        checked(tmp_path)
+
+
+def test_a_large_group_stops_nothing_where_no_split_is_drawn(tmp_path):
     names = numbered(["berlin", "paris", "rome"], 10)
-    found = checked(write(tmp_path, names))
+    assert len(checked(write(tmp_path, names), is_external=True).used) == 30
+    found = checked(write(tmp_path, names, split=lambda name: ("train", "val", "test")[int(name[-1]) % 3]))
     assert (found.drawn_with, [each.finding.needs_action for each in about_suspects(found)]) == ({}, [True])
-    assert about_suspects(checked(write(tmp_path, names, {"oneCasePerPatient": True}))) == []
+
+
+def test_a_private_job_goes_on_if_large_groups_are_the_classes(tmp_path):
+    write(tmp_path, numbered(WORDS[:2], 8), diagnosis=lambda name: f"kind{WORDS.index(name[:4])}")
+    assert checked(tmp_path, joins_near_copies=False).drawn_with == {}
+
+
+@pytest.mark.parametrize("form", ["SOB_{kind}-14-{slide}-{zoom}-{tile}", "SOB_{kind}-14-{slide}AB-{zoom}-{tile}"])
+@pytest.mark.parametrize("zooms", [(400,), (40, 400)])
+def test_the_printed_pattern_gives_the_suspected_groups(tmp_path, form, zooms):
+    names = [
+        form.format(kind=("B_A", "M_DC")[slide % 2], slide=2100 + 731 * slide, zoom=zoom, tile=tile)
+        for slide in range(12)
+        for zoom in zooms
+        for tile in (1, 2)
+    ]
+    before = checked(write(tmp_path, names))
+    [line] = lines_in(about_suspects(before)[0].hint)
+    after = checked(write(tmp_path, names, line))
+    pairs = {(before.drawn_with[old.patient], new.patient) for old, new in zip(before.cases, after.cases, strict=True)}
+    assert len(pairs) == len({lot for lot, _ in pairs}) == len({patient for _, patient in pairs}) >= 12
+
+
+def test_subtypes_of_the_classes_are_no_patients(tmp_path):
+    found = checked(write(tmp_path, numbered(["IMG"], 72), subtype=lambda name: chr(97 + int(name[-3:]) % 18) * 3))
+    assert (found.drawn_with, about_suspects(found)) == ({}, [])
 
 
 def test_an_unused_column_keeps_its_groups_together(tmp_path):
