@@ -39,7 +39,8 @@ def write_job(
     documents = list(site_documents(dict.fromkeys(names, folder), "bench"))
     for number, policy in enumerate(each for each in documents if each["kind"] == "SitePolicy"):
         further = (policies or {}).get(number, {})
-        policy["spec"] |= {**further, "privacy": policy["spec"]["privacy"] | further.get("privacy", {})}
+        # A hospital's defaults replace the open privacy settings of `--site`.
+        policy["spec"] |= {**further, "privacy": {"exactResults": True, **further.get("privacy", {})}}
     spec = {
         "model": {"network": {"name": "SegResNet"}},
         "data": {"dataset": "bench"},

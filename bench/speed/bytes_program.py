@@ -43,7 +43,7 @@ def main() -> None:
     model = tensors
     if "tied" in sys.argv:
         model = Tied(tensors | {f"alias.{name}": values for name, values in tensors.items()})
-    for task in fedward.connect(model):
+    for task in fedward.connect(model, validation_cases=10):
         task.load(model)
         drawn = np.random.default_rng(task.seed)
         for name, values in tensors.items():

@@ -39,7 +39,7 @@ POLICY = {
     "gpus": {"count": 1, "nodeSelector": {"type": "kwok"}},
     "concurrency": 4,
     "approval": "automatic",
-    "privacy": {"exactResults": True, "minCases": 0},
+    "privacy": {"exactResults": True},
 }
 """The default policy of the tests' hospitals."""
 

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.cluster
 
 
 def test_an_automatic_job_starts_when_the_statistics_arrive_and_keeps_its_plan(federation):
-    north = federation.invite("north", POLICY | {"privacy": {"exactResults": True}})
+    north = federation.invite("north", POLICY)
     hub = federation.start_hub()
     federation.start_site(north)
     defaults = {"batchSize": 1, "optimizer": {"lr": 1e-4}}

@@ -34,7 +34,7 @@ def step(site, number):
 
 if __name__ == "__main__":
     model = Module(initial_model())
-    federation = fedward.connect(model)
+    federation = fedward.connect(model, validation_cases=5)
     if "--untie" in sys.argv:
         model["tied"] = model["head"].copy()
     for task in federation:

@@ -20,11 +20,11 @@ model = {{"w": np.zeros((2, 2), "f4")}}
 started = fedward.job().state / "started"
 is_first = not started.exists()
 started.touch()
-federation = fedward.connect(model)
+federation = fedward.connect(model, validation_cases=5)
 for task in federation:
     task.load(model)
     {work}
-    task.submit(model, samples=3, metrics={{"accuracy": 0.5}})
+    task.submit(model, samples=8, metrics={{"accuracy": 0.5}})
 """
 TWO_STEPS = Training(local_steps=2)
 

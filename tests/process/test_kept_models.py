@@ -19,15 +19,15 @@ import numpy as np
 import fedward
 
 model = {"body": np.zeros(3, "f4"), "head": np.zeros(2, "f4")}
-federation = fedward.connect(model, training_cases=4, validation_cases=2)
+federation = fedward.connect(model, training_cases=8, validation_cases=5)
 step = {"north": 10, "south": 100}[federation.site]
 for task in federation:
     task.load(model)
     dice = step / 100 if model["body"][0] == 2 else 0.0
-    scores = fedward.per_case({"dice": [dice, dice]}, cases=["a", "b"], patients=["a", "b"])
+    scores = fedward.per_case({"dice": [dice] * 5}, cases=list("abcde"), patients=list("abcde"))
     model["body"] += 1
     model["head"] += step
-    task.submit(model, 4, scores)
+    task.submit(model, 8, scores)
 """
 
 
@@ -49,8 +49,8 @@ def test_each_site_keeps_the_best_model_with_its_layers_and_scores_of_that_round
         own = {name: values.tolist() for name, values in load_file(out / "site-model.safetensors").items()}
         assert own == {"body": [2, 2, 2], "head": [2 * step, 2 * step]}
         assert json.loads((out / "scores.json").read_text()) == {
-            "validation": {"dice": {"mean": step / 100, "count": 2}}
+            "validation": {"dice": {"mean": step / 100, "count": 5}}
         }
     assert not list(tmp_path.glob("out/run/gateways/north/**/cases.csv"))
     rows = csv.DictReader((tmp_path / "at-south/cases.csv").read_text("utf-8-sig").splitlines())
-    assert {row["case"]: float(row["dice"]) for row in rows} == {"a": 1, "b": 1}
+    assert {row["case"]: float(row["dice"]) for row in rows} == dict.fromkeys("abcde", 1)

@@ -98,7 +98,7 @@ async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, 
     text = SMALL.format(work=work) + "    assert task.stopped"  # this must not take the next task
     async with started(tmp_path, text, w=(2, 2)) as program:
         results = [await program.run(round_of(tmp_path, number), lambda progress: None) for number in (1, 2)]
-    assert [(each.samples, each.metrics) for each in results] == [(3, {"accuracy": (0.5, 1)})] * 2
+    assert [(each.samples, each.metrics) for each in results] == [(8, {"accuracy": (2.5, 5)})] * 2
     assert read_tensors(tmp_path / "2.safetensors")["w"].tolist() == [[2, 2], [2, 2]]
 
 
@@ -116,11 +116,11 @@ async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, 
         ("model['w'] += task.epochs", "the model was not trained; .* train for task.steps"),
         ("model['w'][0, 0] = np.nan", "w is not finite after training; .* learning rate.*"),
         ("task.submit(model, samples=0)", r"task.submit\(\) got samples=0; it takes 1 or more"),
-        ("model['w'] += 1; task.submit(model, samples=3)", r"the program called task.submit\(\) twice in round 1; .*"),
+        ("model['w'] += 1; task.submit(model, samples=8)", r"the program called task.submit\(\) twice in round 1; .*"),
         ("model['w'] = model['w'] + 1j", r"w is complex, .* torch.view_as_real\(\) .*"),
         ("model = {'net': object()}", r"net \(object\) is not a tensor; .* torch.nn.ModuleDict"),
         (
-            "task.submit(model, 3, {'dice 肝': 0.1, 'dice 脾': 0.9})",
+            "task.submit(model, 8, {'dice 肝': 0.1, 'dice 脾': 0.9})",
             "the metrics 'dice 肝' and 'dice 脾' would both .*",
         ),
         ("np.random.default_rng(-1)", "ValueError in train.py, line 11; .*"),
@@ -149,7 +149,7 @@ async def test_the_next_task_runs_after_a_stopped_one_if_the_program(tmp_path, m
         first.cancel()
         await asyncio.wait({first})
         result = await program.run(Task(2, tmp_path / "0.safetensors", tmp_path / "2.safetensors", False), print)
-    assert result.samples == 3
+    assert result.samples == 8
 
 
 async def test_the_next_task_runs_after_one_that_was_cancelled_while_the_program_started_again(tmp_path):
@@ -168,7 +168,7 @@ async def test_the_next_task_runs_after_one_that_was_cancelled_while_the_program
             program.run(Task(2, tmp_path / "0.safetensors", tmp_path / "2.safetensors", False), print)
         )
         await asyncio.to_thread(gate.write_bytes, b"")
-        assert (await second).samples == 3
+        assert (await second).samples == 8
 
 
 @pytest.mark.usefixtures("forked")
@@ -206,7 +206,7 @@ for task in federation:
         if not federation._received:
             select.select([federation._socket], [], [])  # until the next task has arrived
         assert not task.stopped
-    task.submit(model, samples=3)
+    task.submit(model, samples=8)
     if os.environ["RANK"] == "1":
         (fedward.job().state / "rounds").write_text(str(rounds))
 """
@@ -266,7 +266,7 @@ def test_a_job_continues_without_a_site_whose_program_fails(tmp_path):
 def test_the_last_validation_takes_the_last_model_that_has_every_site(tmp_path):
     work = (
         "1 / (federation.site != 'north' or task.round != 3); done = float(model['w'].flat[0]); model['w'] += 1\n"
-        "    task.submit(model, samples=3, metrics={'dice': done / 10})\n"
+        "    task.submit(model, samples=8, metrics={'dice': done / 10})\n"
         "    continue"
     )
     program = tmp_path / "train.py"
@@ -280,7 +280,7 @@ def test_the_last_validation_takes_the_last_model_that_has_every_site(tmp_path):
 
 def test_a_site_that_lost_its_local_tensors_leaves_the_job(tmp_path):
     work = (
-        "model['w'] += 1; task.submit(model, samples=3, metrics={'dice': 0.5})\n"
+        "model['w'] += 1; task.submit(model, samples=8, metrics={'dice': 0.5})\n"
         "    for each in fedward.job().state.glob('local-*'): each.unlink()\n"
         "    continue"
     )
@@ -300,7 +300,7 @@ async def test_a_site_that_starts_late_begins_with_the_initial_local_tensors(tmp
 
 
 def test_as_many_metrics_as_the_job_allows_reach_the_result(tmp_path):
-    work = "task.submit(model, 3, {f'm{n:063}': n / 7 for n in range(63)} | {'dice': 0.5}); continue"
+    work = "task.submit(model, 8, {f'm{n:063}': n / 7 for n in range(63)} | {'dice': 0.5}); continue"
     program = tmp_path / "train.py"
     program.write_text(SMALL.format(work=work))
     settings = ("sites.names=[north]", "rounds.count=1")
@@ -365,7 +365,7 @@ async def test_only_a_program_that_keeps_crashing_asks_for_a_fresh_pod(tmp_path,
 @pytest.mark.parametrize("metric", ["auc", pytest.param("accuracy", marks=pytest.mark.thorough)])
 def test_a_masked_run_gives_the_plain_mean_and_names_a_metric_that_is_nan_everywhere(tmp_path, metric):
     text = SMALL.format(work="is_large = federation.site.startswith('north'); model['w'] += 1000 * is_large")
-    text = text.replace("samples=3", "samples=10_000 if is_large else 500").replace("0.5}", "0.5, 'auc': np.nan}")
+    text = text.replace("samples=8", "samples=10_000 if is_large else 500").replace("0.5}", "0.5, 'auc': np.nan}")
     (tmp_path / "train.py").write_text(text)
     settings = ("rounds.count=1", "aggregation={secure: true}", f"evaluation.metric={metric}")
     result = federate(tmp_path, overrides=settings, program=tmp_path / "train.py")

@@ -68,7 +68,7 @@ kind: SitePolicy
 metadata: {name: %s}
 spec:
   datasets: [{name: brats, volume: {hostPath: {path: %s}}}]
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}
 """
 
 

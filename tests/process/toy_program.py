@@ -13,7 +13,7 @@ import numpy as np
 
 import fedward
 
-CASES = 4
+CASES = 8
 Model = dict[str, np.ndarray]
 
 
@@ -45,7 +45,7 @@ def main(
     evaluate: Callable[[Model, str], dict[str, float]] = evaluate,
 ) -> None:
     model = initial_model()
-    federation = fedward.connect(model, training_cases=CASES, validation_cases=2)
+    federation = fedward.connect(model, training_cases=CASES, validation_cases=5)
     for task in federation:
         task.load(model)
         metrics = evaluate(model, federation.site)
