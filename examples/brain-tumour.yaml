@@ -60,7 +60,6 @@ metadata: {name: west, labels: {size: small}}
 spec: {displayName: West District Hospital}
 ---
 # What each hospital says: which folder is its dataset, and what must happen to an update before it leaves.
-# No figure of fewer than five patients leaves by default, and these made-up hospitals have smaller groups.
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
 metadata: {name: north}
@@ -68,7 +67,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/phantom/north}}
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -77,7 +76,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/phantom/south}}
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -86,7 +85,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/phantom/east}}
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -95,4 +94,4 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: ../data/phantom/west}}
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}

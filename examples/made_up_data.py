@@ -12,7 +12,7 @@ import nibabel as nib
 import numpy as np
 from PIL import Image
 
-CASES = {"north": 24, "south": 12}
+CASES = {"north": 36, "south": 24}  # a fifth of them validates, and a default policy needs five for a score
 
 
 def ball(shape: tuple[int, ...], rng: np.random.Generator) -> np.ndarray:
@@ -36,7 +36,7 @@ def write_ages(folder: Path, cases: int, brightness: float, rng: np.random.Gener
     """Write slices with a dark cavity that grows with the patient's age."""
     rows = ["image,patient,age"]
     (folder / "images").mkdir(parents=True, exist_ok=True)
-    for number in range(2 * cases):
+    for number in range(cases):
         age = rng.uniform(20, 80)
         cavity = np.hypot(*(np.indices((32, 32)) - rng.uniform(12, 20, (2, 1, 1)))) < age / 8
         image = brightness + 80 + rng.normal(0, 15, cavity.shape) - 80 * cavity
@@ -48,7 +48,7 @@ def write_ages(folder: Path, cases: int, brightness: float, rng: np.random.Gener
 def write_volumes(folder: Path, cases: int, brightness: float, rng: np.random.Generator) -> None:
     """Write CT-like volumes in which one organ is labelled."""
     listed = []
-    for number in range(cases // 2):
+    for number in range(cases):
         organ = ball((32, 32, 24), rng)
         image = brightness + rng.normal(0, 15, organ.shape) + 80 * organ
         case = {"image": f"imagesTr/organ_{number:03}.nii.gz", "label": f"labelsTr/organ_{number:03}.nii.gz"}

@@ -23,7 +23,7 @@ spec:
   sites:
     names: [north, south]
   training:
-    localEpochs: 4
+    localEpochs: 2
     optimizer: {name: AdamW, lr: 2e-3, schedule: cosine}
     loss: DiceCE
     patch: [32, 32, 16]
@@ -39,7 +39,6 @@ apiVersion: fedward.io/v1alpha1
 kind: FederatedSite
 metadata: {name: south}
 ---
-# No figure of fewer than five patients leaves by default, and these hospitals have smaller groups.
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
 metadata: {name: north}
@@ -47,7 +46,7 @@ spec:
   datasets:
     - name: spleen
       volume: {hostPath: {path: ../data/volumes/north}}
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -56,4 +55,4 @@ spec:
   datasets:
     - name: spleen
       volume: {hostPath: {path: ../data/volumes/south}}
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import shutil
@@ -17,6 +18,7 @@ from typing import Any
 
 import yaml
 
+from fedward_cli.data import phantom
 from hack.federation import prometheus
 from hack.federation.images import archives, gather_gpu_libraries
 from hack.kube.build import FOR_NODES, binaries, build, cache
@@ -85,7 +87,9 @@ class Installation:
     def start(self) -> None:
         """Start both clusters, with the images loaded and the hospitals' data there."""
         started = time.monotonic()
-        scans = cache().parent.parent / "scans"  # generated once, outside the checkout
+        # Generated outside the checkout, once for each version of the generator.
+        generator = hashlib.sha256(Path(phantom.__file__).read_bytes()).hexdigest()
+        scans = cache().parent.parent / f"scans-{generator[:12]}"
         self.fedward(self.hub, "phantom", str(scans))
         shutil.copytree(scans, self.folder / "data")
         self._images["prometheus"] = prometheus.archive(self.folder, self._binaries)
@@ -275,7 +279,7 @@ def policy(site: Site) -> dict[str, Any]:
             }
         ],
         "approval": "automatic",
-        "privacy": {"exactResults": True, "minCases": 0},
+        "privacy": {"exactResults": True},
         "concurrency": 2,
         "stateVolume": {"size": "500Mi"},
         "limits": {"cpu": "500m", "memory": "4Gi"},

@@ -98,8 +98,7 @@ class Trial:
             "gateway": {"state": {"size": "1Gi"}, "audit": {"size": "1Gi"}},
             "policy": {
                 "datasets": [dataset],
-                # The patients are made up, and too few for the default minCases.
-                "privacy": {"exactResults": True, "minCases": 0},
+                "privacy": {"exactResults": True},
                 "approval": "automatic",
                 "stateVolume": {"size": "1Gi"},
             },

@@ -8,7 +8,7 @@ import pydicom
 from hack.dicom_files import write_rtstruct, write_seg, write_series
 from scipy import ndimage
 
-PATIENTS = 8
+PATIENTS = 25
 SHAPE = (64, 64, 8)
 AFFINE = np.array([[-2.0, 0, 0, 60], [0, -2.0, 0, 50], [0, 0, 10.0, -40], [0, 0, 0, 1]])
 
@@ -18,12 +18,8 @@ def draw(seed):
     random = np.random.default_rng(seed)
     centre = np.array([22, 20, 3]) + random.integers(-1, 2, 3)
     liver = np.linalg.norm((np.moveaxis(np.indices(SHAPE), 0, -1) - centre) / [18, 14, 2.5], axis=-1) < 1
-    return (np.where(liver, 100, -100) + random.normal(0, 15, SHAPE)).astype(np.int16), liver
-
-
-def draw_distinct(seed):
-    """Return such a scan with a texture of its own, so that no two patients count as near-duplicates."""
-    image, liver = draw(seed)
+    image = (np.where(liver, 100, -100) + random.normal(0, 15, SHAPE)).astype(np.int16)
+    # With a texture of their own, no two patients count as near-duplicates.
     texture = ndimage.gaussian_filter(np.random.default_rng(seed).normal(size=SHAPE), (2, 2, 0.5))
     return (image + 40 * texture / texture.std()).astype(np.int16), liver
 
@@ -38,7 +34,7 @@ def write_export(folder):
         write_labels(patient / "labels.dcm", series, {name: liver})
 
 
-def write_nifti(folder, seeds=range(100, 100 + PATIENTS), draw=draw):
+def write_nifti(folder, seeds=range(100, 100 + PATIENTS)):
     """Write other patients in nnU-Net's layout."""
     for part in ("imagesTr", "labelsTr"):
         (folder / part).mkdir(parents=True)

@@ -51,7 +51,7 @@ def hospitals(federation):
     def offer(site):
         first = 100 * list(PATIENTS).index(site.name)
         seeds = range(first, first + PATIENTS[site.name])
-        liver_scans.write_nifti(new_volume(site, claim), seeds, liver_scans.draw_distinct)
+        liver_scans.write_nifti(new_volume(site, claim), seeds)
         # All hospitals share this machine, so none can reserve three cores.
         chosen = shortest if site.name == "west" else documented
         federation.replace_policy(site.name, chosen | {"limits": policy(site)["limits"]})

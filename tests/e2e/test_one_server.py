@@ -156,7 +156,7 @@ def manifests(folder):
 def test_a_server_without_kubernetes_becomes_a_site_and_trains(federation, server, bundle, tmp_path):
     data = tmp_path / "data.yaml"
     dataset = {"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": "scans"}}}
-    policy = {"datasets": [dataset], "approval": "automatic", "privacy": {"exactResults": True, "minCases": 0}}
+    policy = {"datasets": [dataset], "approval": "automatic", "privacy": {"exactResults": True}}
     data.write_text(yaml.safe_dump({"policy": policy}))
     invitation, scans, log = federation.invite("server"), federation.folder / "data/west", tmp_path / "log"
     with log.open("wb") as output:

@@ -9,7 +9,7 @@ from hack.federation.installation import RESEARCH, ended, pods, volume
 from hack.kube.waiting import wait_until
 from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
-from tests.process.patient_traces import ANY_PATIENT, LEAVING, files_naming, training_patients
+from tests.process.patient_traces import ANY_PATIENT, files_naming, training_patients
 
 from fedward_cli.records import read_result
 from fedward_node.gateway.audit_log.audit import read_records
@@ -20,14 +20,16 @@ pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 
 PHANTOM_PATIENT = "BraTS-GLI-"
 """The name of each patient of the dataset brats begins like this."""
+PATIENTS = 25
+LEAVING = min(training_patients(PATIENTS))
 
 
 @pytest.fixture
 def data(federation):
-    """The hospitals' folders, with 20 patients each. South approves jobs by hand."""
+    """The hospitals' folders, each with five validation and five test patients. South approves jobs by hand."""
     folder = federation.folder / "data"
     for number, site in enumerate(federation.sites):
-        add_patients(folder / site, range(100 * number, 100 * number + 20))
+        add_patients(folder / site, range(100 * number, 100 * number + PATIENTS))
     (folder / "north/pause").touch()
     set_approval(federation, "manual")
     yield folder
@@ -74,7 +76,7 @@ def test_a_job_completes_without_scoring_a_trained_patient(federation, data, tmp
         return wait_until("north trains round 2", paused)[0]
 
     lost = wait_for_pause()
-    add_patients(data / "north", range(20, 60))
+    add_patients(data / "north", range(PATIENTS, PATIENTS + 40))
     hospital.kubectl("delete", "pod", lost, "-n", "north")
     wait_for_pause(other_than=lost)
     (data / "north/opt-out.txt").write_text(f"patient-{LEAVING}\n")
@@ -85,10 +87,10 @@ def test_a_job_completes_without_scoring_a_trained_patient(federation, data, tmp
     out = tmp_path / "out"
     federation.fedward(federation.hub, "report", name, "-n", RESEARCH, "--out", str(out))
     trained = read_tensors(out / "model.safetensors")["trained"][:100]
-    assert set(np.flatnonzero(trained)) == training_patients(20)
+    assert set(np.flatnonzero(trained)) == training_patients(PATIENTS)
     assert trained[LEAVING] == pytest.approx(1)  # two rounds, as one of two equal sites
     totals = {(each.split, each.value, each.cases) for each in read_result(out).scores if not each.site}
-    assert totals == {("validation", 0, 8), ("test", 0, 8)}
+    assert totals == {("validation", 0, 10), ("test", 0, 10)}
 
     used = federation.fedward(hospital, "audit", "patient", f"patient-{LEAVING}", "-n", "north")
     assert f"{RESEARCH}/{name} on brats" in used
@@ -109,7 +111,7 @@ def end_study_at_north(federation, name):
     named = {path.name for path in files_naming(trainer, ANY_PATIENT)}
     assert {"cases.csv", cohort_program.PREPARED} <= named
 
-    ask = ("audit", "patient", f"patient-{max(training_patients(20))}", "-n", "north", "--only=brats")
+    ask = ("audit", "patient", f"patient-{max(training_patients(PATIENTS))}", "-n", "north", "--only=brats")
     assert f"held: the trainer's volume and log of {RESEARCH}/{name}" in federation.fedward(hospital, *ask)
 
     decline_at_north(federation, name, trainer)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from hack.federation import installation
-from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
+from hack.federation.installation import RESEARCH, ROOT, ended, pods, volume
 from hack.kube.waiting import wait_until
 from tests import releases
 from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM
@@ -39,11 +39,6 @@ def released_images(folder):
     return {name: cache / f"fedward/images/{build}.tar" for name, build in builds.items()}
 
 
-def policy_with_defaults(site):
-    """Return a policy that leaves approval and privacy to the defaults, which the upgrade makes stricter."""
-    return {field: value for field, value in policy(site).items() if field not in ("approval", "privacy")}
-
-
 @pytest.fixture
 def released(bare, tmp_path):
     """A hub and two sites, installed with the release's charts, images and command."""
@@ -53,7 +48,6 @@ def released(bare, tmp_path):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(installation, "ROOT", releases.unpacked(RELEASE))
         patch.setenv("PYTHONPATH", releases.environment(RELEASE)["PYTHONPATH"])
-        patch.setattr(installation, "policy", policy_with_defaults)
         bare.install_hub()
         for name in SITES:
             bare.install_site(name, bare.invite(name))
@@ -111,7 +105,7 @@ def test_a_job_completes_across_an_upgrade_with_ledger_and_audit_chain_intact(re
 
     released.upgrade_hub()
     wait_for_version(hub, "fedward", "hub-operator", NEW)
-    released.upgrade_site("north", "--set", "policy.privacy.exactResults=true")  # the running job keeps its terms
+    released.upgrade_site("north")
     for component in ("site-operator", "gateway"):  # a running trainer keeps its image
         wait_for_version(north.cluster, north.namespace, component, NEW)
         wait_for_version(west.cluster, west.namespace, component, OLD)
@@ -126,7 +120,6 @@ def test_a_job_completes_across_an_upgrade_with_ledger_and_audit_chain_intact(re
     assert verified_audit_log(released, north).startswith(logged)
     assert verified_audit_log(released, west)
 
-    released.upgrade_site("north", "--set", "policy.approval=automatic,policy.privacy.minCases=0")
     for name in SITES:
         condition = "--for=condition=Compatible"
         hub.kubectl("wait", condition, f"federatedsite/{name}", "--timeout=60s")

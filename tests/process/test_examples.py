@@ -103,7 +103,7 @@ def test_pretraining_uses_scans_without_masks_and_starts_a_segmentation_with_uns
     start, end = read_tensors(segmentation.initial), read_tensors(pretrained.model)
     assert all(np.array_equal(start[name], end[name]) for name in end)
     assert overall(segmentation.out, "dice", "test") > 0.8
-    for site, cases in {"north": 12, "south": 6}.items():
+    for site, cases in {"north": 36, "south": 24}.items():
         before = {member.case: member.split for member in cohort_of(pretrained, site).members}
         tested = [member.case for member in cohort_of(segmentation, site).members if member.split == "test"]
         assert len(before) == cases

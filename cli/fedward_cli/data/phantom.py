@@ -93,9 +93,12 @@ SITES = (
     Site("north", (18, 2), (5, 1), blur=0.0, noise=0.04),
     Site("south", (8, 2), (4, 2), blur=0.5, noise=0.07),
     Site("east", (3, 3), (3, 3), blur=0.0, noise=0.12),
-    Site("west", (1, 3), (2, 4), blur=0.9, noise=0.10),
+    Site("west", (1, 4), (2, 4), blur=0.9, noise=0.10),
 )
-"""The default hospitals. The smaller a site, the fewer high-grade tumours it has and the poorer its scanner is."""
+"""The default hospitals. The smaller a site, the fewer high-grade tumours it has and the poorer its scanner is.
+
+Each has enough training and validation patients for the default `minCases`.
+"""
 
 _TABLE = (
     ((65, 12), (11, 2)),
@@ -153,7 +156,7 @@ def write_sites(
     shape = (size, size, size) if isinstance(size, int) else size
     edge = size if isinstance(size, int) else int(FIELD_MM / np.divide(BRAIN_MM, shape).max())
     options = {"sites": [site.name for site in sites], "shape": list(shape), "seed": seed, "format": layout}
-    if _has_phantom(out, options):
+    if _has_phantom(out, sites, options):
         return
     require_empty(out)
     for number, site in enumerate(sites, 1):
@@ -182,17 +185,19 @@ def require_empty(out: Path) -> None:
         raise InputError(f"{out}: contains other or incomplete data; name another folder or delete it")
 
 
-def _has_phantom(out: Path, options: Mapping[str, Any]) -> bool:
+def _has_phantom(out: Path, sites: Sequence[Site], options: Mapping[str, Any]) -> bool:
     """Return whether a folder already holds the complete synthetic data that these options would generate.
 
-    Folders that an earlier release has written count too.
+    Folders that an earlier release has written count too, if they have as many patients.
     """
     try:
         stored = json.loads((out / "phantom.json").read_text())
         stored = {"shape": [stored.get("size")] * 3, "seed": 0, "format": "brats2023", **stored}
-    except (OSError, ValueError, AttributeError):
+        splits = [json.loads((out / site.name / "split.json").read_text()) for site in sites]
+        patients = [sum(map(len, split.values())) for split in splits]
+    except (OSError, ValueError, AttributeError, TypeError):
         return False
-    is_complete = all((out / site / "split.json").exists() for site in options["sites"])
+    is_complete = patients == [sum(site.training + site.validation) for site in sites]
     return is_complete and all(stored.get(name) == value for name, value in options.items())
 
 

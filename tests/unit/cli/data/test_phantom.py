@@ -3,6 +3,7 @@
 import hashlib
 import json
 import shutil
+from dataclasses import replace
 
 import nibabel
 import numpy as np
@@ -13,6 +14,7 @@ from fedward_cli.data.phantom import ENHANCING, SITES, write_sites
 from fedward_cli.data.phantom_heads import Hospital, write_hospitals
 from fedward_cli.errors import InputError
 from fedward_cli.folders.synthetic import is_synthetic
+from fedward_operator.api.policy import Privacy
 from fedward_protocol.plan import Data
 
 SIZE = 16
@@ -21,7 +23,7 @@ SIZE = 16
 @pytest.fixture(scope="module")
 def made(tmp_path_factory):
     out = tmp_path_factory.mktemp("phantom") / "out"
-    assert len(set(write_sites(out, SITES, SIZE))) == 64
+    assert len(set(write_sites(out, SITES, SIZE))) == 65
     return out
 
 
@@ -56,15 +58,23 @@ def test_images_are_well_formed_and_only_high_grade_tumours_enhance(made):
 def test_the_trainer_reads_a_site_with_its_split_and_licence(made):
     dataset = load(made / "west", Data(dataset="brats"), 0, lambda _: lambda case, _: case)
 
-    assert (len(dataset.training), len(dataset.validation), dataset.skipped) == (4, 6, 0)
-    assert len(json.loads((made / "west" / "split.json").read_text())["training"]) == 4
+    assert (len(dataset.training), len(dataset.validation), dataset.skipped) == (5, 6, 0)
+    assert len(json.loads((made / "west" / "split.json").read_text())["training"]) == 5
     assert "McConnell" in (made / "west" / "README.md").read_text()
+
+
+def test_each_split_of_each_site_has_enough_patients_for_the_default_policy(made):
+    for site in SITES:
+        split = json.loads((made / site.name / "split.json").read_text())
+        assert min(map(len, split.values())) >= Privacy().min_cases, site.name
 
 
 def test_complete_data_are_kept_and_other_data_never_mixed_with_it(made, tmp_path):
     assert list(write_sites(made, SITES, SIZE)) == []
     with pytest.raises(InputError, match="contains other or incomplete data"):
         list(write_sites(made, SITES, 2 * SIZE))
+    with pytest.raises(InputError, match="contains other or incomplete data"):
+        list(write_sites(made, [*SITES[:3], replace(SITES[3], training=(1, 5))], SIZE))
     (tmp_path / "scan.nii.gz").touch()
     with pytest.raises(InputError, match="contains other or incomplete data"):
         list(write_sites(tmp_path, SITES, SIZE))
