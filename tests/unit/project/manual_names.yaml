@@ -1,5 +1,5 @@
 # Written by `python -m hack.manual_names`. Do not edit.
-release: 0.12.0
+release: 0.13.0
 names:
   python:
   - fedward.lightning:fit
@@ -92,10 +92,12 @@ names:
   - fedward_cli.api:ComparedScore
   - fedward_cli.api:ComparedScore.by_fold
   - fedward_cli.api:ComparedScore.cpu_seconds
+  - fedward_cli.api:ComparedScore.decisions
   - fedward_cli.api:ComparedScore.difference
   - fedward_cli.api:ComparedScore.folds
   - fedward_cli.api:ComparedScore.high
   - fedward_cli.api:ComparedScore.is_held_out_set
+  - fedward_cli.api:ComparedScore.label
   - fedward_cli.api:ComparedScore.low
   - fedward_cli.api:ComparedScore.metric
   - fedward_cli.api:ComparedScore.overlap
@@ -138,8 +140,10 @@ names:
   - fedward_cli.api:PredictedClass.probabilities
   - fedward_cli.api:PredictedRegion
   - fedward_cli.api:PredictedRegion.confidence
+  - fedward_cli.api:PredictedRegion.is_positive
   - fedward_cli.api:PredictedRegion.label_voxels
   - fedward_cli.api:PredictedRegion.lesions
+  - fedward_cli.api:PredictedRegion.marked_size
   - fedward_cli.api:PredictedRegion.partial
   - fedward_cli.api:PredictedRegion.value
   - fedward_cli.api:PredictedRegion.volume_ml
@@ -172,7 +176,7 @@ names:
   - fedward_cli.api:compare
   - fedward_cli.api:compare(source=None, *, sites=None, variants=None, variants_file=None, only=(), seeds=1, out='runs/comparison', external_sites=None, test_fraction=None, rounds=None, settings=None, arguments=(), include=(), root=None, effort=None, targets=(), quiet=False, lesion=None, folds=None)
   - fedward_cli.api:evaluate
-  - fedward_cli.api:evaluate(model, datasets, *, out=None, settings=None, quiet=False)
+  - fedward_cli.api:evaluate(model, datasets, *, out=None, settings=None, quiet=False, patients_of=None)
   - fedward_cli.api:open_run
   - fedward_cli.api:open_run(folder)
   - fedward_cli.api:predict
@@ -248,6 +252,7 @@ names:
   - fedward compare --variants
   - fedward data
   - fedward data check
+  - fedward data check --cases
   - fedward data check --class-level
   - fedward data check --format
   - fedward data check --html
@@ -297,6 +302,7 @@ names:
   - fedward dump -n
   - fedward evaluate
   - fedward evaluate --out
+  - fedward evaluate --patients-of
   - fedward evaluate --set
   - fedward invite
   - fedward invite --approval
@@ -435,6 +441,7 @@ names:
   - FederatedJob.spec.data.patientPattern
   - FederatedJob.spec.data.positiveShares
   - FederatedJob.spec.data.regions
+  - FederatedJob.spec.data.smallestSizes
   - FederatedJob.spec.data.splitSeed
   - FederatedJob.spec.data.targets
   - FederatedJob.spec.data.targets.classes
@@ -653,7 +660,6 @@ names:
   - FederatedJob.status.dataWarnings
   - FederatedJob.status.duration
   - FederatedJob.status.evaluatedRound
-  - FederatedJob.status.jobUid
   - FederatedJob.status.metrics
   - FederatedJob.status.model
   - FederatedJob.status.model.absentSites
@@ -663,7 +669,6 @@ names:
   - FederatedJob.status.model.sha256
   - FederatedJob.status.model.sites
   - FederatedJob.status.model.thresholds
-  - FederatedJob.status.observedGeneration
   - FederatedJob.status.outlook
   - FederatedJob.status.participation
   - FederatedJob.status.planDigest
@@ -671,13 +676,10 @@ names:
   - FederatedJob.status.progress
   - FederatedJob.status.queuePosition
   - FederatedJob.status.releaseTime
-  - FederatedJob.status.repeated
-  - FederatedJob.status.replacements
   - FederatedJob.status.round
   - FederatedJob.status.rounds
   - FederatedJob.status.score
   - FederatedJob.status.sites
-  - FederatedJob.status.stalledSince
   - FederatedJob.status.startTime
   - FederatedJob.status.state
   - FederatedSite.spec.approval
@@ -691,7 +693,6 @@ names:
   - FederatedSite.status.datasets
   - FederatedSite.status.gpus
   - FederatedSite.status.lastSeen
-  - FederatedSite.status.observedGeneration
   - FederatedSite.status.version
   - SitePolicy.spec.allowedImages
   - SitePolicy.spec.allowedPriorityClasses
@@ -766,6 +767,7 @@ names:
   - SitePolicy.spec.privacy.evaluation.maxMetrics
   - SitePolicy.spec.privacy.evaluation.subgroups
   - SitePolicy.spec.privacy.evaluation.trainAlone
+  - SitePolicy.spec.privacy.exactResults
   - SitePolicy.spec.privacy.minCases
   - SitePolicy.spec.privacy.patientBudget
   - SitePolicy.spec.privacy.patientBudget.delta
@@ -798,17 +800,12 @@ names:
   - SitePolicy.spec.trainerLabels
   - SitePolicy.status.conditions
   - SitePolicy.status.datasets
-  - SitePolicy.status.datasets.basis
   - SitePolicy.status.datasets.cases
   - SitePolicy.status.datasets.complete
-  - SitePolicy.status.datasets.content
-  - SitePolicy.status.datasets.content.digest
-  - SitePolicy.status.datasets.content.since
   - SitePolicy.status.datasets.declaredSplit
   - SitePolicy.status.datasets.declaresPatients
   - SitePolicy.status.datasets.inspectedAt
   - SitePolicy.status.datasets.labelled
-  - SitePolicy.status.datasets.lastStatistics
   - SitePolicy.status.datasets.message
   - SitePolicy.status.datasets.name
   - SitePolicy.status.datasets.optOuts
@@ -858,11 +855,8 @@ names:
   - SitePolicy.status.datasets.shared.statistics.targets.name
   - SitePolicy.status.datasets.shared.statistics.wholeScanChannels
   - SitePolicy.status.datasets.shared.warnings
-  - SitePolicy.status.datasets.size
   - SitePolicy.status.datasets.smallGroups
   - SitePolicy.status.datasets.warnings
-  - SitePolicy.status.inheritsRules
-  - SitePolicy.status.observedGeneration
   - SitePolicy.status.running
   - SitePolicy.status.waiting
   values:
@@ -904,9 +898,12 @@ names:
   - fedward-hub.images.trainer.repository
   - fedward-hub.images.trainer.tag
   - fedward-hub.ingressProxy
+  - fedward-hub.ingressProxy.affinity
   - fedward-hub.ingressProxy.connectionsPerAddress
+  - fedward-hub.ingressProxy.env
   - fedward-hub.ingressProxy.host
   - fedward-hub.ingressProxy.port
+  - fedward-hub.ingressProxy.priorityClassName
   - fedward-hub.ingressProxy.replicas
   - fedward-hub.ingressProxy.resolver
   - fedward-hub.ingressProxy.resources
@@ -923,6 +920,7 @@ names:
   - fedward-hub.ingressProxy.service.nodePort
   - fedward-hub.ingressProxy.service.port
   - fedward-hub.ingressProxy.service.type
+  - fedward-hub.ingressProxy.topologySpreadConstraints
   - fedward-hub.monitoring
   - fedward-hub.monitoring.enabled
   - fedward-hub.monitoring.labels
