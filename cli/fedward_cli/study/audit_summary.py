@@ -15,6 +15,7 @@ from fedward_cli.report.rendering import render
 from fedward_cli.study.audit_protection import Protection
 from fedward_cli.study.pages import plain
 from fedward_node.gateway.audit_log.audit import Verification, read_records
+from fedward_node.gateway.integrity.continuity import identify_update
 from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.files import write_file
 from fedward_protocol.privacy.loss import Loss
@@ -151,7 +152,7 @@ class Summary:
         known = (deltas.get(period.job_uid), facts.get("reported_delta"), facts.get("scores_delta"))
         deltas[period.job_uid] = max(each or 0 for each in known)
         if event == "update":
-            update = _identify_update(facts)
+            update = (_uid(facts), facts["round"], identify_update(facts))
             if update in self._updates:
                 return
             self._updates.add(update)
@@ -256,15 +257,6 @@ def _rated(epsilon: float, delta: float | None) -> str:
 
 def _uid(facts: Facts) -> str:
     return str(facts.get("job_uid") or facts.get("job", ""))
-
-
-def _identify_update(facts: Facts) -> tuple[object, ...]:
-    """Return what two records have in common only if the same update was sent again."""
-    identity = (_uid(facts), facts["round"], facts["digest"])
-    if "needs_full_encoding" in facts or "missing_bits" in facts:
-        # All updates that do not fit their masking have the same empty file.
-        return (*identity, facts["attempt"], facts.get("repeat", 0))
-    return identity
 
 
 def _decision(event: str, facts: Facts) -> str | None:

@@ -45,6 +45,7 @@ class Note(StrEnum):
 class SentUpdate:
     """An update that has left the site, as the audit log records it.
 
+    `released` is the digest of the file that was charged, and `identity` differs between the updates of a round.
     `loss` is the (ε, δ) for one patient that the trainer reported with it. `round_cost` is as in `charge_update`.
     """
 
@@ -53,6 +54,7 @@ class SentUpdate:
     attempt: int
     round: int
     released: str
+    identity: str
     cost: Cost | None
     loss: tuple[float, float]
     round_cost: float | None = None
@@ -302,12 +304,12 @@ class Ledger:
         with self._transaction() as connection:
             return [name for (name,) in connection.execute(query)]
 
-    def updates(self) -> set[tuple[str, int, int, str]]:
+    def updates(self) -> list[tuple[str, int, int, str]]:
         """Return (job uid, attempt, round, digest of the sent file) for every update in the ledger."""
         with self._transaction() as connection:
             ids = [name.rsplit("/", 4) for (name,) in connection.execute("SELECT id FROM release")]
         whole = (parts for parts in ids if len(parts) == 5)  # `charge` takes any id
-        return {(job, int(attempt), int(number), released) for job, attempt, number, _, released in whole}
+        return [(job, int(attempt), int(number), released) for job, attempt, number, _, released in whole]
 
     def scores(self) -> set[tuple[str, bool, str]]:
         """Return (plan digest, whether it is a test, model digest) for every set of noisy scores in the ledger."""
@@ -392,9 +394,9 @@ def _insert_sent_scores(connection: sqlite3.Connection, scores: SentScores) -> N
 
 def _insert_sent_update(connection: sqlite3.Connection, update: SentUpdate) -> None:
     # The audit log has no digest of the trainer's update, so one that was filtered twice counts as two.
-    _insert_reported(connection, update.dataset, (update.job, update.round, update.released), *update.loss)
+    _insert_reported(connection, update.dataset, (update.job, update.round, update.identity), *update.loss)
     _insert_round_cost(connection, update.job, update.round_cost)
-    release = _release_id(update.job, update.attempt, update.round, update.released, update.released)
+    release = _release_id(update.job, update.attempt, update.round, update.identity, update.released)
     _insert_release(connection, update.dataset, release, update.cost)
 
 

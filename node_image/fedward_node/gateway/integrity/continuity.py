@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import logging
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -125,23 +125,39 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
     They are in the order of the log. The gateway writes the ledger before the audit log, so there are none unless the
     ledger was lost or restored from a backup.
     """
-    known: set[tuple[object, ...]] = {*ledger.updates(), *ledger.scores()}
+    charged = Counter(ledger.updates())
+    logged: defaultdict[tuple[object, ...], set[str]] = defaultdict(set)
+    known_scores = ledger.scores()
     missing: list[SentUpdate | SentScores] = []
     for record in records:
         facts = record["facts"]
         if record["event"] == "update":
-            update = (facts["job_uid"], facts["attempt"], facts["round"], facts.get("charged_as", facts["digest"]))
-            if update not in known:
-                known.add(update)
-                loss = (facts.get("reported_epsilon") or 0.0, facts.get("reported_delta") or 0.0)
-                missing.append(SentUpdate(facts["dataset"], *update, _cost_of(facts), loss, facts.get("mu_squared")))
+            file = (facts["job_uid"], facts["attempt"], facts["round"], facts.get("charged_as", facts["digest"]))
+            identity = identify_update(facts)
+            # With `charged_as`, the noisy values of an earlier record were masked again.
+            is_repeated = identity in logged[file] or ("charged_as" in facts and bool(logged[file]))
+            if not is_repeated:
+                logged[file].add(identity)
+                if len(logged[file]) > charged[file]:
+                    loss = (facts.get("reported_epsilon") or 0.0, facts.get("reported_delta") or 0.0)
+                    cost = _cost_of(facts)
+                    missing.append(SentUpdate(facts["dataset"], *file, identity, cost, loss, facts.get("mu_squared")))
         if "scores_epsilon" in facts:
             scores = (facts["plan"], facts.get("split") == "test", facts["model"])
-            if scores not in known:
-                known.add(scores)
+            if scores not in known_scores:
+                known_scores.add(scores)
                 loss = (facts["scores_epsilon"], facts["scores_delta"])
                 missing.append(SentScores(facts["dataset"], facts["job_uid"], *scores, loss))
     return missing
+
+
+def identify_update(facts: Mapping[str, Any]) -> str:
+    """Return what two audit records of a job's round have in common only if the same update was sent again."""
+    digest: str = facts["digest"]
+    if "needs_full_encoding" in facts or "missing_bits" in facts:
+        # All updates that did not fit their masking have the same empty file.
+        return f"{digest}-{facts['attempt']}-{facts.get('repeat', 0)}"
+    return digest
 
 
 def count_rounds(sent: Sequence[SentUpdate | SentScores]) -> Counter[str]:
