@@ -13,7 +13,7 @@ from fedward_cli.cluster.kubectl import kubectl, listed, within
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.statuses import conditions_of
 from fedward_operator.manifests import Manifest
-from fedward_protocol.plan import Plan
+from fedward_operator.site.retention import may_have_local_layers
 
 _KINDS = "jobs.batch,persistentvolumeclaims"
 _DELETED_WITHIN = "180s"
@@ -93,15 +93,8 @@ def trainer_states(namespace: str | None) -> Iterator[TrainerState]:
                 found["spec"]["dataset"],
                 has_ended,
                 is_paused=not has_ended and name not in trainers,
-                has_local_layers=_may_have_local_layers(found),
+                has_local_layers=may_have_local_layers(found["spec"]["plan"]),
             )
-
-
-def _may_have_local_layers(site_job: Manifest) -> bool:
-    try:
-        return bool(Plan.parse(site_job["spec"]["plan"].encode()).model.local)
-    except ValueError:  # the plan of a later release
-        return True
 
 
 def _verdict(site_job: Manifest) -> str | None:

@@ -15,10 +15,11 @@ from fedward_operator.site.decide import ObservedSiteJob, SiteJobStage
 from fedward_operator.site.terms import offered_until
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.erasure import Cause
+from fedward_protocol.plan import Plan
 
 _ENDINGS = {reasons.DECLINED: Cause.DECLINE, reasons.TERMS_ENDED: Cause.LAST_DAY}
 _AFTER_REMOVAL = timedelta(days=1)
-"""The time to correct a mistyped name of a dataset, before its jobs lose their local layers for ever."""
+"""The time to correct a mistyped name of a dataset, before its jobs lose their volumes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +31,10 @@ class Expiry:
 
 
 def kept_until(job: SiteJobView, policy: SitePolicySpec | None, now: datetime) -> datetime | None:
-    """Return the end of the dataset's terms to record for a job. Removing the dataset from the policy sets one."""
+    """Return the end of the dataset's terms to record for a job. Removing the dataset from the policy sets one.
+
+    An unfinished job with local layers gets none, because they exist nowhere else and the name may only have changed.
+    """
     until = offered_until(job, policy)
     if policy is None or policy.dataset(job.spec["dataset"]) is not None:
         return until
@@ -38,7 +42,18 @@ def kept_until(job: SiteJobView, policy: SitePolicySpec | None, now: datetime) -
     # Only when it happens: an upgrade deletes nothing of the datasets that were removed before it.
     if admitted is None or admitted.get("reason") == reasons.DATASET_NOT_OFFERED:
         return until
+    is_unfinished = conditions.find_outcome(job.status.get("conditions") or ()) is None
+    if is_unfinished and may_have_local_layers(job.spec["plan"]):
+        return until
     return min(until, now + _AFTER_REMOVAL) if until else now + _AFTER_REMOVAL
+
+
+def may_have_local_layers(plan: str) -> bool:
+    """Return whether a trainer's volume may hold layers that never leave the site, given its SiteJob's plan."""
+    try:
+        return bool(Plan.parse(plan.encode()).model.local)
+    except ValueError:  # the plan of a later release
+        return True
 
 
 def find_expiry(seen: ObservedSiteJob, stage: SiteJobStage, retention_days: int | None) -> Expiry | None:

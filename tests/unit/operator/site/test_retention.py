@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.unit.operator.site import inspections
-from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, resource, site_job, stored
+from tests.unit.operator.site.conftest import NOW, SETTINGS, Api, plan_for, resource, site_job, stored
 from tests.unit.operator.site.observed_jobs import COMPLETE, reconciler, trainer
 from tests.unit.operator.site.policies import offering
 
@@ -14,6 +14,7 @@ from fedward_operator import naming
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube.kinds import SITE_JOB
 from fedward_operator.site.reconciler import SiteJobReconciler
+from fedward_protocol.plan import Model, Network
 
 DECLINED = {naming.DECLINER: "ann"}
 
@@ -56,8 +57,13 @@ async def test_the_hospital_decides_when_a_completed_jobs_volume_goes(
     assert (delay_s and await site.reconcile("brain")) == again_s
 
 
-@pytest.mark.parametrize("is_corrected", [False, True])
-async def test_a_removed_dataset_loses_its_copies_after_a_day_unless_it_returns(caches, is_corrected):
+@pytest.mark.parametrize(
+    ("is_corrected", "local", "is_deleted"), [(False, (), True), (True, (), False), (False, ("*.norm*",), False)]
+)
+async def test_a_removed_dataset_loses_its_copies_after_a_day_but_no_local_layers(
+    caches, is_corrected, local, is_deleted
+):
+    spec = site_job(plan_for(model=Model(network=Network(), local=local)))
     api, now = Api(), NOW
     writer = StatusWriter(api, SITE_JOB, caches.site_jobs, lambda: False, itertools.count(step=100).__next__)
     site = SiteJobReconciler(api, caches, Ed25519PrivateKey.generate(), SETTINGS, lambda: now, writer)
@@ -70,10 +76,10 @@ async def test_a_removed_dataset_loses_its_copies_after_a_day_unless_it_returns(
         now = NOW + timedelta(hours=hours)
         caches.policies.put(resource("policy", rules))
         for _ in range(2):  # the first may only delay the status
-            caches.site_jobs.put(resource("brain", site_job()) | {"status": status})
+            caches.site_jobs.put(resource("brain", spec) | {"status": status})
             await site.reconcile("brain")
         status = api.status()[1]
-    assert ("PersistentVolumeClaim" in api.kinds("delete")) != is_corrected
+    assert ("PersistentVolumeClaim" in api.kinds("delete")) == is_deleted
 
 
 async def test_the_last_day_outlasts_its_policy(caches):
