@@ -8,6 +8,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from pydantic import Field, JsonValue, ValidationError
 
+from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.plan import Frozen
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
@@ -38,6 +39,14 @@ EventName = Literal[
     "policy",
     "ended",
 ]
+
+
+class DatasetBudgets(Frozen):
+    """How a policy counts and limits a dataset's privacy loss. The event `policy` has one for each dataset."""
+
+    budget: Budget | None = None
+    patient_budget: PatientBudget | None = None
+    same_patients: tuple[str, ...] = ()
 
 
 class SiteEvent(Frozen):

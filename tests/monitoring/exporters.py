@@ -16,7 +16,8 @@ from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_node.gateway import metrics as gateway_metrics
 from fedward_node.gateway.budgets.ledger import Ledger
-from fedward_node.gateway.budgets.spending import Spending
+from fedward_node.gateway.budgets.spending import show_spending
+from fedward_node.gateway.integrity.policies import Policies
 from fedward_operator import naming
 from fedward_operator.hub.cache import HubCaches
 from fedward_operator.hub.children import Owner
@@ -24,7 +25,9 @@ from fedward_operator.hub.planner import Planner
 from fedward_operator.kube import kinds
 from fedward_operator.kube.controller import Controller, Manager
 from fedward_operator.metrics import Metrics, hub_samples, site_samples
+from fedward_operator.site.audit import policy_facts
 from fedward_operator.site.cache import SiteCaches
+from fedward_operator.site.views import view_policy
 from fedward_protocol.job_token import Budget, JobToken
 from fedward_protocol.pki import Authority
 from fedward_protocol.plan import JobIdentity, Plan
@@ -147,6 +150,8 @@ class Hospital:
         self._state, self._hub = state, hub
         self.policy = policy(**settings)
         self.ledger = Ledger(state / "ledger.db")
+        self._policies = Policies(state)
+        self._policies.record(policy_facts([view_policy(resource("north", self.policy))], []), ignore)
         self._caches = SiteCaches(ignore, ignore, ignore)
         self.operator = operator_metrics("site", "north")
         self.operator.add(lambda: site_samples(self._caches, self.policy, {"brats": 70}, True, LATER))
@@ -154,7 +159,7 @@ class Hospital:
 
     def restart_gateway(self) -> None:
         self.gateway = gateway_metrics.Metrics("north", lambda: self._hub.now)
-        self._spending = Spending(self._state, self.gateway)
+        self.gateway.watch_ledger(lambda: show_spending(self.ledger, self._policies.budgets(), self.gateway))
         self.gateway.ledger_entries.set_function(self.ledger.count_releases)
         self.gateway.watch_volumes({"state": self._state})
         self.gateway.watch_certificate(lambda: LATER)
@@ -166,7 +171,7 @@ class Hospital:
     def admit(self, job: JobIdentity, dataset: str) -> JobToken:
         """Return the token with which a trainer has called the gateway."""
         privacy = self.policy.for_dataset(dataset).privacy
-        token = JobToken(
+        return JobToken(
             token_id="token-1",
             federation=FEDERATION,
             job=job,
@@ -182,5 +187,3 @@ class Hospital:
             not_before=START,
             expires=LATER,
         )
-        self._spending.remember(token)
-        return token

@@ -30,7 +30,6 @@ PATTERNS = {
         "last update": ["releases/*", "masking/*/*", "plans/*"],
         "ledger": [
             "ledger.db*",
-            "budgets.json",
             "noise.key",
             "quota/*",
             "tested/*",

@@ -136,7 +136,7 @@ groups:
 
   - alert: FedwardBudgetNearlySpent
     # The last values bridge a restart. After an update without a guarantee, a budget lets none leave.
-    # The gateway's budgets count only without the operator's: it keeps those of datasets that the policy has dropped.
+    # The gateway's budgets count only without the operator's: it may not have recorded the newest policy.
     expr: |-
       clamp_max(
         (1e9 * (max by (namespace, site, dataset, unit) (last_over_time(fedward_gateway_unbounded[15m])) == 1)

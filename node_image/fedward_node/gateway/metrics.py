@@ -8,7 +8,6 @@ import shutil
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
@@ -16,25 +15,15 @@ from prometheus_client import Counter, Gauge, Histogram, Info, Metric
 from prometheus_client.registry import Collector
 
 from fedward_node.gateway.limits import egress
-from fedward_protocol.job_token import Budget, JobToken, PatientBudget
 from fedward_protocol.plan import MOST_METRICS, JobIdentity, first_names
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.site_events import DatasetBudgets
 from fedward_protocol.wire import federation_pb2 as pb
 
 JOB = ("job_namespace", "job_name")
 RECONNECT_S = 15.0
 """How long a trainer without a stream still counts as attending. It usually reconnects within 5 s."""
-
-
-@dataclass(frozen=True, slots=True)
-class Budgets:
-    """The fields of a job token that say how a dataset's privacy loss is counted and limited."""
-
-    dataset: str
-    budget: Budget | None = None
-    patient_budget: PatientBudget | None = None
-    same_patients: tuple[str, ...] = ()
 
 
 class _BeforeScrape(Collector):
@@ -133,7 +122,7 @@ class Metrics:
         )
         self._budget = gauge(
             "gateway_budget_epsilon",
-            "Privacy budget in a dataset's latest job token, likewise; absent without limit",
+            "Privacy budget of a dataset in the last recorded policy, likewise; absent without limit",
             *("dataset", "unit"),
         )
         self.ledger_entries = gauge(
@@ -174,10 +163,10 @@ class Metrics:
         """Count a failed call to the hub."""
         self._failed_calls.labels(call).inc()
 
-    def show_budget(self, token: JobToken | Budgets) -> None:
+    def show_budget(self, dataset: str, budgets: DatasetBudgets) -> None:
         """Set the Prometheus gauges for a dataset's two ε budgets: one for whole updates, and one for a patient."""
-        for unit, budget in (("update", token.budget), ("patient", token.patient_budget)):
-            _show(self._budget, token.dataset, unit, budget.epsilon if budget else None)
+        for unit, budget in (("update", budgets.budget), ("patient", budgets.patient_budget)):
+            _show(self._budget, dataset, unit, budget.epsilon if budget else None)
 
     def show_spent(self, dataset: str, epsilon: float | None, patient_epsilon: float | None) -> None:
         """Set the Prometheus gauges for the ε that a dataset has spent.
@@ -196,6 +185,7 @@ class Metrics:
         """
 
         def show_or_clear() -> None:
+            self._budget.clear()  # a dataset may have left the policy
             try:
                 show()
             except RefusedError:  # the other metrics must still show a broken disk

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, cast
 
 import grpc
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from pydantic import JsonValue, TypeAdapter
+from pydantic import JsonValue, TypeAdapter, ValidationError
 from pydantic.alias_generators import to_camel
 
 from fedward_operator import conditions, reasons
@@ -24,6 +24,7 @@ from fedward_operator.api.policy_status import SharedDataset
 from fedward_operator.api.typed_dicts import ConditionDict
 from fedward_operator.kube.client import ApiError, UnavailableError
 from fedward_operator.site.cache import SiteSettings
+from fedward_operator.site.job_tokens import budgets_of
 from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore, note_log_begun
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol import rpc
@@ -196,13 +197,7 @@ class AuditTrail:
 
         Nothing is queued if they are the same as in the last call.
         """
-        facts: dict[str, JsonValue] = {
-            "policies": [
-                {"name": each.name, "uid": each.uid, "generation": each.generation, "spec": cast(JsonValue, each.spec)}
-                for each in sorted(policies, key=lambda each: each.name)
-            ],
-            "accepted_network_policies": [*sorted(accepted)],
-        }
+        facts = policy_facts(policies, accepted)
         if self._queued_policies is None or facts != self._queued_policies.facts:
             self._queued_policies = _event("policy", facts, str(uuid.uuid4()))
             self._add(self._queued_policies)
@@ -396,3 +391,20 @@ def _statement(plan: str) -> Iterator[tuple[str, str]]:
 def _event(name: EventName, facts: dict[str, JsonValue], *occasion: str) -> SiteEvent:
     text = json.dumps([name, facts, occasion], sort_keys=True)
     return SiteEvent(id=hashlib.sha256(text.encode()).hexdigest(), event=name, facts=facts)
+
+
+def policy_facts(policies: Iterable[PolicyView], accepted: Iterable[str]) -> dict[str, JsonValue]:
+    """Return the facts of the event `policy`. The gateway shows the spent ε by their `budgets`."""
+    documents: list[JsonValue] = []
+    budgets: dict[str, JsonValue] = {}
+    for policy in sorted(policies, key=lambda each: each.name):
+        spec = cast(JsonValue, policy.spec)
+        documents.append({"name": policy.name, "uid": policy.uid, "generation": policy.generation, "spec": spec})
+        try:
+            rules = SitePolicySpec.model_validate(spec)
+        except ValidationError:
+            continue  # it admits no job, and its status names the fault
+        for dataset in rules.datasets:
+            in_force = budgets_of(rules.for_dataset(dataset.name), dataset.name)
+            budgets[dataset.name] = in_force.model_dump(mode="json", exclude_defaults=True)
+    return {"policies": documents, "accepted_network_policies": [*sorted(accepted)], "budgets": budgets}

@@ -7,6 +7,17 @@ from typing import Any
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_protocol.job_token import Budget, JobToken
 from fedward_protocol.plan import Plan
+from fedward_protocol.site_events import DatasetBudgets
+
+
+def budgets_of(policy: SitePolicySpec, dataset: str) -> DatasetBudgets:
+    """Return a dataset's privacy budgets, given the result of `for_dataset`."""
+    budget = policy.privacy.budget
+    return DatasetBudgets(
+        budget=Budget(epsilon=budget.epsilon, delta=budget.delta) if budget else None,
+        patient_budget=policy.privacy.patient_budget,
+        same_patients=policy.same_patients(dataset),
+    )
 
 
 def job_token(policy: SitePolicySpec, plan: Plan, dataset: str, **identity: Any) -> JobToken:
@@ -19,14 +30,14 @@ def job_token(policy: SitePolicySpec, plan: Plan, dataset: str, **identity: Any)
         identity: the token's other fields, which say whom it admits to which job, and for how long.
     """
     privacy = policy.privacy
-    budget = privacy.budget
+    budgets = budgets_of(policy, dataset)
     return JobToken(
         dataset=dataset,
         required_filters=privacy.required_filters,
-        budget=Budget(epsilon=budget.epsilon, delta=budget.delta) if budget else None,
-        patient_budget=privacy.patient_budget,
+        budget=budgets.budget,
+        patient_budget=budgets.patient_budget,
         noisy_scores=privacy.needs_noisy_scores,
-        same_patients=policy.same_patients(dataset),
+        same_patients=budgets.same_patients,
         min_cases=privacy.min_cases,
         hides_training_cases=privacy.require_secure_aggregation and not plan.rounds.count,
         evaluation=privacy.evaluation,

@@ -19,12 +19,15 @@ from tests.unit.protocol.updates import encode_update
 from fedward_node.gateway.calls.service import Gateway
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.sending import file_chunks, send_update, submitter
+from fedward_operator.site.audit import policy_facts
+from fedward_operator.site.views import PolicyView
 from fedward_protocol import job_token, rpc
 from fedward_protocol.pki import CertificateFolder, Identity, aggregator_name, gateway_name
 from fedward_protocol.plan import Data, Evaluation, JobIdentity, Model, Network, Plan, Privacy, Rounds, Transport
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.rpc import Server
+from fedward_protocol.site_events import SiteEvent
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import (
@@ -237,6 +240,14 @@ class Site:
     async def restart(self):
         await self.stop()
         await self.start()
+
+    async def record_policy(self, *datasets, **privacy):
+        """Send the gateway a policy with these datasets and privacy settings, as the site's operator does."""
+        offered = [{"volume": {"hostPath": {"path": "/data"}}} | each for each in datasets or [{"name": "brats"}]]
+        view = PolicyView(SITE, "uid", 1, {"datasets": offered, "privacy": privacy}, {})
+        await self.stub().Record(
+            SiteEvent(id="0" * 64, event="policy", facts=policy_facts([view], [])).sign(self.operator)
+        )
 
     async def submit(self, update, header=None, compression="none", **token):
         """Send an update as a trainer does; return the gateway's response."""

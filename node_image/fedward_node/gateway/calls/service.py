@@ -18,7 +18,7 @@ from pydantic import JsonValue
 
 from fedward_node.gateway.audit_log.audit import JobAudit, OperatorAudit
 from fedward_node.gateway.budgets.ledger import Ledger
-from fedward_node.gateway.budgets.spending import Spending
+from fedward_node.gateway.budgets.spending import show_spending
 from fedward_node.gateway.calls.delivery import Deliveries
 from fedward_node.gateway.calls.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
 from fedward_node.gateway.calls.submission import Submissions
@@ -106,9 +106,9 @@ class Gateway:
         self._masking = Masking(state / "masking", certificates.current)
         self._submissions = Submissions(state, self._masking, self._audit, metrics, self._cohorts)
         self._noisy = NoisyReleases(state, metrics)
-        self._spending = Spending(state, metrics)
         self._policies = Policies(state)
         self._ledger = Ledger(state / "ledger.db")
+        metrics.watch_ledger(lambda: show_spending(self._ledger, self._policies.budgets(), metrics))
         self._models = ModelStore(state / "models")
         self._deliveries = Deliveries(self._models, self._aggregators, self._audit, metrics)
         self._transfers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
@@ -285,7 +285,6 @@ class Gateway:
                 raise RefusedError(Reason.AUDIT_FAILED, obstacle)
             if token.budget or token.patient_budget:
                 await asyncio.to_thread(self._policies.check, token)
-            self._spending.remember(token)
             self._cohorts.note_use(token)
             yield token
             return

@@ -17,6 +17,7 @@ from fedward_node.gateway.storage.erasure import Append
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.site_events import DatasetBudgets
 
 
 class Policies:
@@ -50,6 +51,11 @@ class Policies:
         """Return the names of the policy's datasets; None if no policy was recorded."""
         facts = self.last()
         return None if facts is None else _datasets(facts)
+
+    def budgets(self) -> dict[str, DatasetBudgets]:
+        """Return the privacy budgets of the recorded policy, by dataset."""
+        recorded = (self.last() or {}).get("budgets", {})
+        return {dataset: DatasetBudgets.model_validate(each) for dataset, each in recorded.items()}
 
     def removed(self) -> dict[str, list[str]]:
         """Map each dataset that left the policy after spending privacy budget to the datasets added after it.

@@ -6,9 +6,10 @@ from datetime import UTC, datetime
 import grpc
 import pytest
 
+from fedward_node.gateway.budgets.accounting import Cost
+from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.metrics import RECONNECT_S, Metrics
-from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.plan import MOST_METRICS, DifferentialPrivacy, JobIdentity, Training
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -100,13 +101,29 @@ async def test_budgets_have_metrics(site):
     def budgets():
         return [site.value("gateway_budget_epsilon", dataset="brats", unit=unit) for unit in ("update", "patient")]
 
-    site.budget = Budget(epsilon=8.0)
-    (await site.connect()).cancel()
+    await site.record_policy({"name": "brats"}, budget={"epsilon": 8})
     assert budgets() == [8.0, None]
-    site.budget = None
-    (await site.connect(patient_budget=PatientBudget(epsilon=2.0))).cancel()
+    await site.record_policy({"name": "brats"}, patientBudget={"epsilon": 2})
     assert budgets() == [None, 2.0]
-    assert site.value("gateway_audit_entries_total") == len(site.audit.records) == 2
+    await site.record_policy({"name": "liver"}, patientBudget={"epsilon": 2})
+    assert budgets() == [None, None]
+
+
+async def test_a_jobs_audit_records_are_counted(site):
+    for _ in range(2):
+        (await site.connect()).cancel()
+    assert site.value("gateway_audit_entries_total") == len(site.audit.records) > 0
+
+
+async def test_the_spent_epsilon_follows_the_policy_without_another_job(site):
+    ledger = Ledger(site.folder / "gateway/ledger.db")
+    for dataset, epsilon in (("brats", 1), ("young", 2)):
+        ledger.charge_update(site.token(dataset=dataset), 1, "a", "a", Cost(pure=epsilon), (0, 0))
+
+    await site.record_policy({"name": "brats"}, {"name": "young"}, budget={"epsilon": 8})
+    assert site.value("gateway_spent_epsilon", dataset="brats", unit="update") == 1
+    await site.record_policy({"name": "brats"}, {"name": "young", "samePatientsAs": "brats"}, budget={"epsilon": 8})
+    assert site.value("gateway_spent_epsilon", dataset="brats", unit="update") == 3
 
 
 @pytest.mark.parametrize(

@@ -63,6 +63,7 @@ async def test_six_jobs_fit_where_adding_their_epsilon_would_allow_two(site, led
 
     assert await refusal_of(start(site, budget)) is Reason.BUDGET_SPENT
     assert (await site.hub.receive("failure")).reason == Reason.BUDGET_SPENT
+    await site.record_policy(patientBudget={"epsilon": 8, "delta": 1e-4})
     assert site.value("gateway_spent_epsilon", dataset="brats", unit="patient") == spent[-1] < 8
 
 
@@ -111,6 +112,23 @@ async def test_a_ledger_that_is_rebuilt_from_the_log_has_the_same_total(site, le
     )
 
     assert 4 < rebuilt.reported("brats") == ledger.reported("brats") < 5
+
+
+@pytest.mark.parametrize(
+    ("second", "epsilon"),
+    [({"attempt": 2}, 4), ({"repeat": 1}, 4), ({"repeat": 1, "charged_as": "empty"}, 2), ({}, 2)],
+    ids=["trained in another attempt", "trained for another masking", "masked again", "sent again"],
+)
+def test_a_rebuilt_ledger_counts_each_update_that_did_not_fit_its_masks(tmp_path, second, epsilon):
+    first = {"dataset": "brats", "job_uid": "uid", "attempt": 1, "round": 1, "digest": "empty", "missing_bits": 3}
+    first |= {"reported_epsilon": 2, "reported_delta": 1e-5}
+    records = [{"event": "update", "facts": facts} for facts in (first, first | second)]
+    rebuilt = Ledger(tmp_path / "rebuilt.db")
+
+    rebuilt.charge_sent(find_uncharged(rebuilt, records))
+
+    assert rebuilt.reported("brats") == epsilon
+    assert find_uncharged(rebuilt, records) == []
 
 
 async def test_of_jobs_that_start_at_once_only_those_that_fit_get_a_reservation(site, ledger):

@@ -214,13 +214,13 @@ async def test_a_second_dataset_of_the_same_patients_has_no_fresh_budget(
 async def test_the_spent_epsilon_beside_a_shared_budget_is_that_of_all_its_datasets(site):
     charge_reported(Ledger(site.folder / "gateway/ledger.db"), "all", ("earlier", 1, "a"), 1.5, 1e-5, None)
     await site.restart()
-    (await site.connect(patient_budget=PatientBudget(epsilon=2.0), same_patients=("all",))).cancel()
+    await site.record_policy({"name": "all"}, {"name": "brats", "samePatientsAs": "all"}, patientBudget={"epsilon": 2})
     assert site.value("gateway_spent_epsilon", dataset="brats", unit="patient") == 1.5
 
 
 async def test_a_restart_does_not_change_the_epsilon_of_a_shared_budget(site):
     charge_reported(Ledger(site.folder / "gateway/ledger.db"), "all", ("earlier", 1, "a"), 1.5, 1e-5, None)
-    (await site.connect(patient_budget=PatientBudget(epsilon=2.0), same_patients=("all",))).cancel()
+    await site.record_policy({"name": "all"}, {"name": "brats", "samePatientsAs": "all"}, patientBudget={"epsilon": 2})
     await site.restart()
     shown = [site.value(f"gateway_{each}_epsilon", dataset="brats", unit="patient") for each in ("spent", "budget")]
     assert shown == [1.5, 2.0]
