@@ -283,7 +283,8 @@ def _new_splits(
     drawn = [
         DrawnPatient(each.named.patient, group, split) for each, group, split in zip(cases, groups, splits, strict=True)
     ]
-    moves = fit_split(drawn, {*declared, *proposed}, data, job.min_cases, settings.seed)
+    is_program = not job.plan["model"].get("network")
+    moves = fit_split(drawn, {*declared, *proposed}, data, job.min_cases, settings.seed, is_program=is_program)
     return [
         split if split == Split.UNUSED else moves.get(group, split) for group, split in zip(groups, splits, strict=True)
     ]

@@ -28,6 +28,7 @@ from fedward_operator.hub.planning import (
     resolve,
     selected_sites,
 )
+from fedward_operator.hub.split_choice import choose_fitted_split, has_min_cases
 from fedward_operator.hub.substitutes import check_substitutes
 from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import awaits_choice, violates_privacy
@@ -61,6 +62,7 @@ class JobFile:
         configuration: The settings that were chosen in place of `model.auto`, if any were.
         site_data: The statistics and findings of the sites' data; None if the data were not read yet.
         earlier: What is known about the weights of `model.initial`.
+        earlier_split: The same for a program, which inherits nothing else than whether its split is fitted.
         inherited: The fields that the job has taken from `model.initial`.
         before_inheriting: The job's spec without those fields; None if it has taken none.
         begun: The run that the job resumes, whose plan supplies all that the job does not set.
@@ -85,6 +87,7 @@ class JobFile:
     configuration: Configuration | None = None
     site_data: SiteData | None = None
     earlier: EarlierModel | None = None
+    earlier_split: EarlierModel | None = None
     inherited: tuple[str, ...] = ()
     before_inheriting: FederatedJobSpec | None = None
     begun: BegunRun | None = None
@@ -142,10 +145,17 @@ class JobFile:
         """Return the job as one that resumes a run, or as a new one for None."""
         return replace(self, begun=begun)
 
+    @property
+    def fitted_job(self) -> FederatedJob:
+        """The job with `data.fitSplit`, if a hub would choose that and a site's `minCases` gives it an effect."""
+        if self.policies and not has_min_cases(self.job.spec, self.min_cases):
+            return self.job
+        return choose_fitted_split(self.job, self.min_cases, self.earlier or self.earlier_split)[0]
+
     def _resolve(self, uid: str) -> Plan:
         initial = self.job.spec.model.initial
         weights = _sha256(self.weights) if self.weights else initial.sha256 if initial else None
-        job = self.job.model_copy(update={"metadata": self.job.metadata.model_copy(update={"uid": uid})})
+        job = self.fitted_job.model_copy(update={"metadata": self.job.metadata.model_copy(update={"uid": uid})})
         try:
             labels = {site.metadata.name: site.metadata.labels for site in self.sites}
             trainers = self._trainers(matching_sites(job, labels))

@@ -156,6 +156,8 @@ def _inheriting(loaded: JobFile) -> JobFile:
     from fedward_cli.folders.trained_model import earlier_model, has_cohorts, lineage_of, ordered_targets_of
 
     loaded = replace(loaded, ancestors=lineage_of(weights), has_earlier_cohorts=has_cohorts(weights))
+    if loaded.job.spec.model.script:
+        loaded = replace(loaded, earlier_split=earlier_model(weights))
     earlier = earlier_model(weights) if loaded.job.spec.built_in_task else None
     if earlier:
         absent = frozenset(earlier.training_sites).difference(sites_that_trained(weights))

@@ -87,7 +87,7 @@ def _cause_in_settings(subject: Subject, earlier: CohortCounts, patients: int, m
     if earlier_plan and _are_drawn_apart(plan, earlier_plan):
         return None
     declared = subject.inspected.declared_split if subject.inspected else None
-    now = split_sizes(patients, plan.data, min_cases, declared)
+    now = split_sizes(patients, plan.data, min_cases, declared, is_program=not plan.model.is_built_in)
     if plan.is_external(subject.site):
         now = SplitSizes(0, 0, patients)
     for part, then, size in (("validation", before.validation, now.validation), ("test", before.test, now.test)):

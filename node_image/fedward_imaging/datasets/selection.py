@@ -37,6 +37,7 @@ class Selection:
             patient's scan would decide whether others train or are scored, and the noise covers only that patient's
             own contribution.
         min_cases: The `minCases` of the hospital's policy, to which `data.fitSplit` fits the drawn groups.
+        is_program: A researcher's program trains, whose groups are fitted by their sizes alone.
         ct_channels: The channels that the job clips to a window of Hounsfield units, whatever their names.
         refuses_misreadings: False if a refusal would prevent nothing, because the job has begun, or because a program
             reads the files by itself.
@@ -54,6 +55,7 @@ class Selection:
     joins_near_copies: bool = True
     searches_near_copies: bool = True
     min_cases: int = 0
+    is_program: bool = False
     ct_channels: tuple[str, ...] = ()
     refuses_misreadings: bool = True
 
@@ -63,7 +65,7 @@ class Selection:
         if not self.joins_near_copies:
             # In a private job, one patient's class must not decide whether others train.
             return False
-        return self.data.fits_split and bool(self.targets) and self.min_cases > 1
+        return self.data.fits_split and bool(self.targets) and self.min_cases > 1 and not self.is_program
 
     @classmethod
     def for_job(cls, plan: Plan, *, is_external: bool = False, min_cases: int = 0) -> Selection:
@@ -85,6 +87,7 @@ class Selection:
             counts_empty_targets=is_private,
             joins_near_copies=not may_be_private(plan.training, plan.evaluation, plan.model.script),
             min_cases=min_cases,
+            is_program=not plan.model.is_built_in,
             ct_channels=ct_channels(plan),
         )
 

@@ -140,7 +140,7 @@ def configured(
 
     sizes = sizes or {}
     min_cases = {site: size.min_cases for site, size in sizes.items()}
-    job, split_choices = choose_split(job, min_cases, earlier)
+    job, split_choices = choose_split(job, min_cases, earlier, capabilities)
     job, inherited = _inherit_settings(job, earlier, training_statistics, capabilities)
     _check_capabilities(job.spec, capabilities)
     auto = job.spec.model.auto

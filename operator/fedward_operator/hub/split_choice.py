@@ -1,4 +1,4 @@
-"""Choose the split of an automatic or continued job: that of `model.initial`, or one fitted to `minCases`."""
+"""Choose the split of a new job: that of `model.initial`, or one fitted to `minCases`."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 from pydantic.alias_generators import to_camel
 
 from fedward_autoconfig import Choice
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, as_json
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_protocol.plan import Plan
@@ -18,7 +19,10 @@ _FIELD = "data.fitSplit"
 
 
 def choose_split(
-    job: FederatedJob, min_cases: Mapping[str, int], earlier: EarlierModel | None
+    job: FederatedJob,
+    min_cases: Mapping[str, int],
+    earlier: EarlierModel | None,
+    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Return the job with the fields of its split that it leaves to the rules, and the reason for each.
 
@@ -28,9 +32,10 @@ def choose_split(
         job: The job as the user wrote it.
         min_cases: The `minCases` of each of the job's sites.
         earlier: The model of `model.initial`, if it is known.
+        capabilities: What all sites of the job can do.
     """
     job, inherited = _inherit_split(job, min_cases, earlier)
-    job, fitted = _choose_fitted_split(job, min_cases, earlier)
+    job, fitted = choose_fitted_split(job, min_cases, earlier, capabilities)
     return job, (*inherited, *fitted)
 
 
@@ -81,13 +86,16 @@ def _inherit_split(
     return job.model_copy(update={"spec": spec.model_copy(update={"data": data})}), choices
 
 
-def _choose_fitted_split(
-    job: FederatedJob, min_cases: Mapping[str, int], earlier: EarlierModel | None
+def choose_fitted_split(
+    job: FederatedJob,
+    min_cases: Mapping[str, int],
+    earlier: EarlierModel | None,
+    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Return the job with `data.fitSplit` and the reason for it, or else the unchanged job and no choice."""
     spec = job.spec
-    if spec.model.auto is None and spec.built_in_task is None:
-        return job, ()
+    if spec.model.bundle:
+        return job, ()  # it brings its own lists of cases
     if spec.data.fit_split is not None:
         return job, ()
     if spec.data.fold:
@@ -97,14 +105,27 @@ def _choose_fitted_split(
         is_fitted = earlier.plan.data.fits_split
         reason = "the patients keep the split that they had for model.initial"
     else:
-        has_min_cases = any(min_cases[site] > 1 for site in training_sites(min_cases, spec.evaluation))
-        is_fitted = spec.model.auto is not None and has_min_cases
+        is_fitted = _may_need_fitting(spec, min_cases, capabilities)
         reason = "a group that is too small to be scored under minCases grows or trains"
     if not is_fitted:
         return job, ()
     data = spec.data.model_copy(update={"fit_split": True})
     fitted = job.model_copy(update={"spec": spec.model_copy(update={"data": data})})
     return fitted, (Choice(_FIELD, True, reason),)
+
+
+def has_min_cases(spec: FederatedJobSpec, min_cases: Mapping[str, int]) -> bool:
+    """Return whether a site that trains withholds the scores of small groups."""
+    return any(min_cases[site] > 1 for site in training_sites(min_cases, spec.evaluation))
+
+
+def _may_need_fitting(spec: FederatedJobSpec, min_cases: Mapping[str, int], capabilities: Capabilities) -> bool:
+    if spec.model.auto:
+        return has_min_cases(spec, min_cases)
+    if spec.sites.names and not training_sites(spec.sites.names, spec.evaluation):
+        return False
+    # Such a job waits for no statistics, which bring the sites' minCases. Fitting moves nobody where there is none.
+    return not capabilities.is_ruled_out(Capability.FITTED_SPLITS)
 
 
 def _may_share_sites(spec: FederatedJobSpec, with_statistics: Collection[str], earlier: EarlierModel) -> bool:

@@ -132,11 +132,9 @@ def uncovered_fields(job: SiteJobView, approved: SiteJobView, required_filters: 
     Raises:
         ValueError: This release cannot read one of the jobs.
     """
-    if outlasts_its_job(approved):
-        return fields_outside(job, approved, required_filters)
-    outside = fields_outside(job, approved, required_filters, may_protect_more=False)
-    if conditions.holds(approved.status.get("conditions") or (), "Completed"):
-        # Automatic jobs set this by themselves. It moves nobody once the approved job has fixed the split.
+    outside = fields_outside(job, approved, required_filters, may_protect_more=outlasts_its_job(approved))
+    if approved.kept_from or conditions.holds(approved.status.get("conditions") or (), "Completed"):
+        # The hub sets this by itself. It moves nobody once a job of the study has fixed the split.
         return [name for name in outside if name != "data.fitSplit"]
     return outside
 

@@ -42,6 +42,9 @@ class Capability(Enum):
     after each release, because the next hub gives no job to a site that lacks them.
     """
 
+    # An older site would empty a program's validation, and find a built-in job outside its approved study.
+    FITTED_SPLITS = Requirement(Release(0, 14), "a fitted split without model.auto")
+
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:

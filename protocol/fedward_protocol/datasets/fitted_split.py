@@ -25,7 +25,13 @@ class DrawnPatient:
 
 
 def fit_split(
-    patients: Iterable[DrawnPatient], declared: Collection[Split], data: Data, min_cases: int, seed: int
+    patients: Iterable[DrawnPatient],
+    declared: Collection[Split],
+    data: Data,
+    min_cases: int,
+    seed: int,
+    *,
+    is_program: bool = False,
 ) -> dict[str, Split]:
     """Return the new split of each group that has to move, so that the splits get the sizes of `fit_sizes`.
 
@@ -35,6 +41,7 @@ def fit_split(
         data: The `data` section of the job.
         min_cases: The `minCases` of the hospital's policy.
         seed: The seed of the split.
+        is_program: Whether a researcher's program trains.
     """
     distinct = set(patients)
     training = Counter(each.group for each in distinct if each.split == Split.TRAINING)
@@ -42,20 +49,29 @@ def fit_split(
     test = Counter(each.group for each in distinct if each.split == Split.TEST)
     drawn = SplitSizes(training.total(), validation.total(), test.total())
     fitted = fit_sizes(
-        drawn, data, min_cases, keeps_validation=Split.VALIDATION in declared, keeps_test=Split.TEST in declared
+        drawn,
+        data,
+        min_cases,
+        keeps_validation=Split.VALIDATION in declared,
+        keeps_test=Split.TEST in declared,
+        is_program=is_program,
     )
 
     moves: dict[str, Split] = {}
     if not fitted.validation:
         moves.update(dict.fromkeys(validation, Split.TRAINING))
         training += validation
-    if fitted.test == drawn.test:
-        return moves
-    added = _next_for_test(training, fitted.test - drawn.test, min_cases, seed) if fitted.test else []
-    if added:
+    if fitted.test != drawn.test:
+        added = _draw_further(training, fitted.test - drawn.test, min_cases, seed) if fitted.test else []
         moves.update(dict.fromkeys(added, Split.TEST))
-    else:
-        moves.update(dict.fromkeys(test, Split.TRAINING))
+        for group in added:
+            del training[group]
+        if not added and (not is_program or drawn.test < min_cases):
+            moves.update(dict.fromkeys(test, Split.TRAINING))
+            training += test
+    if fitted.validation > drawn.validation:
+        added = _draw_further(training, fitted.validation - drawn.validation, min_cases, seed)
+        moves.update(dict.fromkeys(added, Split.VALIDATION))
     return moves
 
 
@@ -85,8 +101,8 @@ def _are_classes_large(cases: ClassifiedCases, min_cases: int) -> Iterator[bool]
             yield not is_small_group(len(positives), min_cases, others=len(negatives))
 
 
-def _next_for_test(training: Counter[str], wanted: int, min_cases: int, seed: int) -> list[str]:
-    """Continue the draw of the test by `wanted` patients. Return no group if fewer than `min_cases` would train."""
+def _draw_further(training: Counter[str], wanted: int, min_cases: int, seed: int) -> list[str]:
+    """Draw `wanted` training patients, in the order of the test. Return none if fewer than `min_cases` would train."""
     spare = training.total() - min_cases
     groups = []
     taken = 0

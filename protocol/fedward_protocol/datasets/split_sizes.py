@@ -35,7 +35,9 @@ class DeclaredSplit(Frozen):
     drawn: Count = Field(0, description="Patients whose split each job draws")
 
 
-def split_sizes(patients: int, data: Data, min_cases: int = 0, declared: DeclaredSplit | None = None) -> SplitSizes:
+def split_sizes(
+    patients: int, data: Data, min_cases: int = 0, declared: DeclaredSplit | None = None, *, is_program: bool = False
+) -> SplitSizes:
     """Return the sizes of the split that a new job has at a training site.
 
     They are exact unless the dataset has near-duplicates, unusable cases or opt-outs. A classifier's drawn group can
@@ -46,6 +48,7 @@ def split_sizes(patients: int, data: Data, min_cases: int = 0, declared: Declare
         data: The `data` section of the job.
         min_cases: The `minCases` of the hospital's policy.
         declared: The dataset's own split. Without it, all `patients` are drawn.
+        is_program: Whether a researcher's program trains.
     """
     declared = declared or DeclaredSplit.model_construct(drawn=patients)  # a forecast may exceed the largest count
     available = declared.training + declared.drawn
@@ -67,11 +70,24 @@ def split_sizes(patients: int, data: Data, min_cases: int = 0, declared: Declare
     sizes = SplitSizes(training, validation + declared.validation, test)
     if not data.fits_split:
         return sizes
-    return fit_sizes(sizes, data, min_cases, keeps_validation=declared.validation > 0, keeps_test=declared.test > 0)
+    return fit_sizes(
+        sizes,
+        data,
+        min_cases,
+        keeps_validation=declared.validation > 0,
+        keeps_test=declared.test > 0,
+        is_program=is_program,
+    )
 
 
 def fit_sizes(
-    drawn: SplitSizes, data: Data, min_cases: int, *, keeps_validation: bool = False, keeps_test: bool = False
+    drawn: SplitSizes,
+    data: Data,
+    min_cases: int,
+    *,
+    keeps_validation: bool = False,
+    keeps_test: bool = False,
+    is_program: bool = False,
 ) -> SplitSizes:
     """Resize the held-out groups whose scores could not leave the site, as `data.fitSplit` requests.
 
@@ -79,30 +95,40 @@ def fit_sizes(
     grows to it, provided that `min_cases` patients still train. Any other undersized group trains. Only counts decide,
     so the sizes reveal nothing about a patient's scans or labels.
 
+    A program may divide by the size of its validation, which therefore grows in the same way or stays as it is. It may
+    also report a metric that needs no class, so its test is kept whenever it can have `min_cases` patients.
+
     Args:
         drawn: The sizes that follow from the job's fractions and the dataset's declarations.
         data: The `data` section of the job.
         min_cases: The `minCases` of the hospital's policy.
         keeps_validation: Whether the validation patients are declared, and so must stay.
         keeps_test: Whether the test patients are declared.
+        is_program: Whether a researcher's program trains.
     """
     if min_cases <= 1:
         return drawn
     task = task_of_job(None, has_targets=bool(data.targets))
-    fewest = task.scored_groups * min_cases
-    wanted = task.grown_test_groups * min_cases
+    fewest = min_cases if is_program else task.scored_groups * min_cases
+    spare = drawn.patients - min_cases
     validation = drawn.validation
-    if is_small_group(validation, fewest) and not keeps_validation:
+    if is_small_group(validation, fewest) and not (keeps_validation or is_program):
         validation = 0
     test = drawn.test
-    if is_small_group(test, wanted) and not keeps_test:
-        is_half = 2 * test >= wanted
-        can_still_train = drawn.patients - validation - wanted >= min_cases
-        if is_half and can_still_train:
-            test = wanted
-        elif test < fewest:
+    if not keeps_test:
+        test = _grow(test, task.grown_test_groups * min_cases, spare - validation)
+        if is_program:
+            test = _grow(test, min_cases, spare - validation)
+        if test < fewest:
             test = 0
+    if is_program and not keeps_validation:
+        validation = _grow(validation, min_cases, spare - test)
     return SplitSizes(drawn.patients - validation - test, validation, test)
+
+
+def _grow(size: int, wanted: int, available: int) -> int:
+    """Return `wanted` for a smaller group of at least half that size, if so many patients are available."""
+    return wanted if size < wanted <= min(2 * size, available) else size
 
 
 def _patients_in_folds(patients: int, folds: int, count: int) -> int:

@@ -187,7 +187,8 @@ class Data(Frozen):
             bool,
             Field(
                 description="Hold out no drawn group that is too small to be scored under a site's minCases: it "
-                "grows or trains. Folds and declared splits stay. model.auto sets it"
+                "grows or trains, but a program keeps a validation. Folds and declared splits stay. New jobs get it "
+                "unless they continue a model without it"
             ),
             AppliesTo(bundles=False),
         ]

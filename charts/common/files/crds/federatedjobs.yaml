@@ -382,7 +382,8 @@ spec:
                   fitSplit:
                     type: boolean
                     description: 'Hold out no drawn group that is too small to be scored under a site''s minCases: it grows
-                      or trains. Folds and declared splits stay. model.auto sets it. Your own MONAI bundle ignores it'
+                      or trains, but a program keeps a validation. Folds and declared splits stay. New jobs get it unless
+                      they continue a model without it. Your own MONAI bundle ignores it'
                   decisionWeights:
                     type: object
                     description: 'For a target with more than two classes, a weight for each class; 1 where left out. The

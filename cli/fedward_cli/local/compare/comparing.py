@@ -16,6 +16,7 @@ from fedward_cli.folders.permissions import OWNER_ONLY, output_folder
 from fedward_cli.folders.run import COMPARED_FEATURES, Folder, locked_comparison
 from fedward_cli.installation import install_command
 from fedward_cli.jobs.automatic import configure_job, has_begun
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.loading import changed_job
 from fedward_cli.jobs.new_job import is_bundle
@@ -225,6 +226,8 @@ def _configured(job: JobFile, out: Path, say: Callable[[str], None], fold: int |
     if not Folder(folder := run_folder_of(out, FEDERATED, seed, fold)).plan.exists():
         say("reading each site's list of patients")
     configured = configure_job(first, View().say, folder)  # each training repeats its messages
-    if not has_begun(folder):  # the baselines are not checked, and may be trained first
-        with_forgotten_sites(configured).check_substitutes(configured.plan())
+    if has_begun(folder):
+        return configured.resuming(BegunRun.read(Folder(folder)))
+    # The baselines are not checked, and may be trained first.
+    with_forgotten_sites(configured).check_substitutes(configured.plan())
     return configured

@@ -330,6 +330,7 @@ class Dataset:
                 drawn_with,
                 selection.min_cases,
                 may_use_classes=selection.joins_near_copies,
+                is_program=selection.is_program,
             )
             if selection.fits_split_to_classes:
                 splits = without_unscorable_groups(self.table, patients, splits, selection.min_cases)

@@ -1,5 +1,8 @@
 """The plan, the review and the comparisons of a local job whose sites are small for their `minCases`."""
 
+from dataclasses import replace
+
+import numpy as np
 import pytest
 import yaml
 from tests.unit.cli.scans import write_site
@@ -7,6 +10,7 @@ from tests.unit.cli.scans import write_site
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.saving import configure_for_hub
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import choose_variants
@@ -18,6 +22,7 @@ from fedward_imaging.datasets import Selection
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_operator.api.job import Resources
 from fedward_operator.api.policy_status import InspectedDataset
+from fedward_protocol.tensors import write_tensors
 
 PATIENTS = {"north": 13, "south": 5, "west": 6, "tiny": 3}
 
@@ -76,6 +81,26 @@ def test_a_saved_job_is_planned_for_the_default_min_cases_but_a_run_on_folders_i
     assert under_policy.data.fits_split
     assert configure_for_hub(job, print).plan().data == under_policy.data
     assert not configure_job(job, print).plan().data.fits_split
+
+
+def program_at(root, *overrides):
+    (root / "train.py").write_text("import fedward\nfedward.connect({})")
+    job = Request(root / "train.py", [f"north={root / 'north'}"], rounds=1, overrides=overrides).job()
+    return replace(job, policies=job_at(root, ["north"]).policies)
+
+
+def test_a_new_program_is_fitted_but_neither_a_begun_nor_a_continued_one(root, tmp_path):
+    job = program_at(root)
+    assert job.plan().data.fits_split
+
+    unfitted = job.plan().model_copy(update={"data": job.job.spec.data})
+    assert job.resuming(BegunRun(unfitted, job.set_fields)).plan() == unfitted
+
+    run = Folder(tmp_path)
+    run.make()
+    run.plan.write_bytes(unfitted.canonical())
+    write_tensors(run.model, {"w": np.zeros(1, np.float32)})
+    assert not program_at(root, f"model.initial.file={run.model}").plan().data.fits_split
 
 
 def test_a_job_is_saved_from_a_sample_that_is_too_small_for_a_hospital(root):

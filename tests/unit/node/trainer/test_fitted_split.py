@@ -17,7 +17,7 @@ from fedward_imaging.survey import survey
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.inspection import Report
 from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
-from fedward_protocol.plan import Data
+from fedward_protocol.plan import Data, Model, Script
 
 NAMES = [f"case{number:02}" for number in range(16)]
 
@@ -25,6 +25,10 @@ NAMES = [f"case{number:02}" for number in range(16)]
 def plan_with(**changes):
     fields = {"dataset": "brats", "modalities": ("CT",), "test_fraction": 0.2, "fit_split": True}
     return make_plan().model_copy(update={"data": Data(**fields | changes)})
+
+
+def plan_of_program(**changes):
+    return plan_with(**changes).model_copy(update={"model": Model(script=Script(files={"train.py": ""}))})
 
 
 def splits_of_task(root, plan):
@@ -120,3 +124,33 @@ def test_near_duplicates_move_together_and_leave_enough_patients_to_train(groups
     patients = [DrawnPatient(str(number), group, "training") for number, group in enumerate(groups)]
     patients += [DrawnPatient(name, "t", "test") for name in "xyz"]
     assert fit_split(patients, (), plan_with().data, min_cases=5, seed=0) == moves
+
+
+@pytest.mark.parametrize(
+    ("patients", "changes", "expected"),
+    [
+        (6, {}, (5, 1, 0)),
+        (12, {}, (10, 2, 0)),
+        (13, {}, (5, 3, 5)),
+        (16, {}, (6, 5, 5)),
+        (13, {"test_fraction": None}, (8, 5, 0)),
+        (13, {"validation_fraction": 0}, (8, 0, 5)),
+        (16, {"targets": [{"name": "diagnosis"}]}, (6, 5, 5)),
+        (30, {"targets": [{"name": "diagnosis"}]}, (18, 6, 6)),
+        (40, {"targets": [{"name": "diagnosis"}]}, (17, 8, 15)),
+    ],
+)
+def test_a_programs_validation_grows_or_stays(tmp_path, patients, changes, expected):
+    plan = plan_of_program(**changes)
+    names = [f"patient{number}" for number in range(patients)]
+    job = Job(plan.model_dump(mode="json", by_alias=True), SITE, (), tmp_path, min_cases=5)
+    drawn = Counter(place(names, names, job).splits)
+    assert (drawn["training"], drawn["validation"], drawn["test"]) == expected
+    assert split_sizes(patients, plan.data, 5, is_program=True) == SplitSizes(*expected)
+
+
+def test_a_program_gets_the_same_split_from_cases_as_from_split(tmp_path):
+    root = nnunet(tmp_path, NAMES)
+    plan = plan_of_program()
+    job = Job(plan.model_dump(mode="json", by_alias=True), SITE, (root,), root, min_cases=5)
+    assert place(NAMES, NAMES, job).splits == splits_of_task(root, plan)

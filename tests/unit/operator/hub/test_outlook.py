@@ -197,6 +197,23 @@ def test_a_split_is_fitted_if_a_site_has_min_cases(min_cases, is_fitted):
     assert (b"fitSplit" in plan.canonical()) == is_fitted
 
 
+def explicit_plan(model, versions=(), earlier=None):
+    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
+    spec = {"model": model, "data": {"dataset": "data"}, "rounds": {"count": 1}, "sites": {"names": ["north"]}}
+    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
+    job, _ = configured(FederatedJob.model_validate(document), {}, has_gpu=False, versions=versions, earlier=earlier)
+    return resolve(job, {"north": {}}, {"train.py": ""}, "example.org")
+
+
+@pytest.mark.parametrize("model", [{"script": {"configMap": "code"}}, {"network": {}}])
+@pytest.mark.parametrize(("version", "is_fitted"), [("0.14.0", True), ("", True), ("0.13.0", False)])
+def test_every_new_job_is_fitted_and_a_continued_one_as_the_earlier(model, version, is_fitted):
+    first = explicit_plan(model, [version])
+    second = explicit_plan(model | {"initial": {"job": "first"}}, ["0.14.0"], EarlierModel(first))
+    assert first.data.fits_split == is_fitted
+    assert second.data.fits_split == is_fitted
+
+
 @pytest.mark.parametrize("min_cases", [1, 5])
 def test_a_continued_job_draws_as_the_earlier_one_did(min_cases):
     sites = [with_tumours(16)]

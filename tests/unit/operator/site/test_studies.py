@@ -313,8 +313,17 @@ async def test_an_approval_of_0_9_covers_no_other_protection(hospital):
     assert await hospital.verdict("stronger") == WAITS
 
 
-async def test_an_approval_of_0_9_covers_a_fitted_split_once_its_patients_are_fixed(hospital):
-    hospital.annotate("first", {naming.APPROVED_STUDY: ANNOTATION_OF_0_9})
+async def test_a_kept_approval_covers_a_fitted_split_and_gives_it_the_studys_patients(hospital):
+    await hospital.delete_at_hub("first")
+    hospital.submit("fitted", data=Data(dataset="brats", fit_split=True))
+    assert await hospital.verdict("fitted") == RUNS
+    assert (await hospital.study_in_token("fitted"))["job"] == "uid-of-first"
+
+
+@pytest.mark.parametrize("is_of_0_9", [False, True])
+async def test_an_approval_covers_a_fitted_split_once_its_patients_are_fixed(hospital, is_of_0_9):
+    if is_of_0_9:
+        hospital.annotate("first", {naming.APPROVED_STUDY: ANNOTATION_OF_0_9})
     hospital.submit("fitted", data=Data(dataset="brats", fit_split=True))
     assert await hospital.verdict("fitted") == WAITS
     status = copy.deepcopy(hospital.jobs["first"]["status"])
