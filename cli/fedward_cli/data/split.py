@@ -152,7 +152,7 @@ def split_dataset(
         checked = dataset.check(read)
         cases = _used_cases(source, checked)
         original = read_source(source, folder, classes)
-        unlabelled = find_unlabelled_scans(source, checked)
+        unlabelled = find_unlabelled_scans(checked)
         copied_tables = {*folder.case_tables, *(classes.tables if classes else ())}
         scans = [*dataset.declared(), *unlabelled]
         tables, faults = find_scan_rows(folder.snapshot, scans, copied_tables)

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 
 from fedward_cli.data.distribution import Column
-from fedward_imaging.datasets import Case, Exclusion, Selection, Unused
-from fedward_imaging.datasets.opening import CheckedDataset, open_dataset
-from fedward_protocol.plan.data import UNLABELLED
+from fedward_imaging.datasets import Case, Exclusion
+from fedward_imaging.datasets.opening import CheckedDataset
 from fedward_protocol.reasons import Reason
 from fedward_protocol.splits import Split
 
 
-def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[Case]:
+def find_unlabelled_scans(checked: CheckedDataset[None]) -> list[Case]:
     """Return the scans that a job would use if they had labels, with their patient and any declared split."""
     folder = checked.dataset.table
     # At a site, which would not get the mask that is lost or misnamed, such a scan could count as healthy.
@@ -29,28 +27,10 @@ def find_unlabelled_scans(source: Path, checked: CheckedDataset[None]) -> list[C
             continue
         if declared.images and declared.name not in doubtful and declared.split is not Split.UNUSED:
             scans.append(replace(placed.case, patient=placed.patient, split=declared.split))
-    if not may_have_lost_masks and Unused.NO_MASK in folder.unused.values():
-        scans += _outside_the_cases(source, checked)
     if any(placed.split == Split.TEST for placed in checked.used):
         return scans
     # A test split without any label is that of a challenge.
     return [scan for scan in scans if scan.split != Split.TEST]
-
-
-def _outside_the_cases(source: Path, checked: CheckedDataset[None]) -> Iterator[Case]:
-    """Yield the scans in a folder without masks. Only a job without labels knows their patients and opt-outs."""
-    dataset = checked.dataset
-    data = dataset.selection.data.model_copy(update={"format": UNLABELLED})
-    scans = open_dataset(source, Selection.for_check(data)).declared()
-    patient_of_file = {placed.case.image_files: placed.patient for placed in checked.cases}
-    known = {
-        scan.patient_or_name: patient_of_file[scan.image_files] for scan in scans if scan.image_files in patient_of_file
-    }
-    for scan in scans:
-        lacks_mask = all(dataset.table.unused.get(path) is Unused.NO_MASK for path in scan.image_files)
-        if scan.images and lacks_mask and scan.exclusion is None and scan.split is not Split.UNUSED:
-            patient = known.get(scan.patient_or_name, scan.patient_or_name)
-            yield replace(scan, patient=patient, needs_no_label=False)
 
 
 def deal_unlabelled_scans(

@@ -24,7 +24,6 @@ class Unused(StrEnum):
     NO_CASE = "of no case"
     NO_PATTERN = "outside the patterns of dataset.json"
     NO_CLASS = "without a class"
-    NO_MASK = "without a mask"
     TEST = "for testing, without labels"
     MASK = "taken for masks"
     TABLE = "with a table that is not read"

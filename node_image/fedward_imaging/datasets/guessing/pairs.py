@@ -15,7 +15,6 @@ from pathlib import Path
 
 from fedward_imaging.datasets.case_table import Unused
 from fedward_imaging.datasets.cases import Case, Volume
-from fedward_imaging.datasets.declarations.file_names import is_named_for_exclusions
 from fedward_imaging.datasets.description import CaseFiles, Description, invalid
 from fedward_imaging.datasets.guessing import rivals
 from fedward_imaging.datasets.guessing.mask_content import kinds_of, masks_by_content
@@ -28,6 +27,7 @@ from fedward_imaging.datasets.guessing.scan_groups import (
     scan_files,
 )
 from fedward_imaging.datasets.guessing.suggestions import WRITE_TABLE, Link, Suggestions
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.parsing.path_patterns import CASE
 from fedward_imaging.datasets.parsing.split_names import folder_split
 from fedward_imaging.datasets.parsing.words import (
@@ -37,18 +37,20 @@ from fedward_imaging.datasets.parsing.words import (
     path_words,
     relative_path,
 )
-from fedward_imaging.datasets.reading.case_list import stray_mask_notices
+from fedward_imaging.datasets.reading.case_list import list_cases, stray_mask_notices
 from fedward_imaging.datasets.reading.conventions import is_named_mask, is_named_scan, without_object_masks
 from fedward_imaging.datasets.reading.named_masks import is_label_file, is_modality
-from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets.refusals import OfferedDescription, UndescribedError
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.splits import Split
+from fedward_protocol.text import listed
 
 _OF_LABEL_STUDIO = re.compile(r"task-\d+-(annotation|completion)-\d+")
-_UNLABELLED = re.compile(r"un(labell?ed|annotated)", re.IGNORECASE)
+_HASH = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12,}|[0-9a-f]{8,}", re.IGNORECASE)
+"""Matches a UUID or a hash."""
 
 _Match = Callable[[Path, Sequence[Path], Sequence[Path]], Partners]
 
@@ -101,7 +103,8 @@ def guess_pairs(snapshot: Snapshot) -> Guess | None:
     """Pair scans with masks by their file names, and return a description that lists them; None if there is no pair.
 
     Raises:
-        UndescribedError: the files can also be paired in another way, or the scans are of several modalities.
+        UndescribedError: the files can also be paired in another way, the scans are of several modalities, or it is
+            unclear which images are healthy scans.
     """
     root = snapshot.root
     description = snapshot.description
@@ -116,26 +119,23 @@ def guess_pairs(snapshot: Snapshot) -> Guess | None:
     if not description.scan_names and (kinds := _modalities(root, pairing.links)):
         cause = "the scans are named after several modalities, which must not be mixed as the cases of one channel"
         raise UndescribedError(cause, lambda: suggestions.for_scans(kinds))
-    return _as_guess(root, pairing, description)
+    return _as_guess(snapshot, pairing)
 
 
-def _as_guess(root: Path, pairing: _Pairing, description: Description) -> Guess:
+def _as_guess(snapshot: Snapshot, pairing: _Pairing) -> Guess:
     """List the scans that have a mask or should have one, and say why the other images are left out."""
+    root = snapshot.root
+    description = snapshot.description
     drawn = pairing.drawn
-    chosen = set(drawn)
-    healthy: set[int] = set()
-    if len(drawn) < len(pairing.scans):
-        chosen = _beside_labelled(root, pairing.scans, drawn)
-        healthy = _healthy(root, pairing.scans, drawn) - chosen
-    if description.missing_is_empty:
-        chosen |= healthy
+    chosen = _like_labelled(root, pairing.scans, drawn) if len(drawn) < len(pairing.scans) else set(drawn)
     description = replace(description, channels=description.channels or dict(enumerate(pairing.channels)))
-    listed = [_files_of(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(chosen)]
-
+    entries = [_files_of(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(chosen)]
     others = [scan for index, scan in enumerate(pairing.scans) if index not in chosen]
+    if others and description.missing_is_empty:
+        _refuse_unlike_scans(snapshot, replace(description, listed=entries), others)
+
     tests = [path for scan in others for path in scan.files if folder_split(folders_of(root, path)) == Split.TEST]
-    unused = {path: Unused.NO_MASK for index in healthy - chosen for path in pairing.scans[index].files}
-    unused |= dict.fromkeys(tests, Unused.TEST)
+    unused = dict.fromkeys(tests, Unused.TEST)
     findings = finding_about(
         [scan.name for scan in others if unused.get(scan.files[0]) is not Unused.TEST],
         Code.FILES_UNUSED,
@@ -143,7 +143,7 @@ def _as_guess(root: Path, pairing: _Pairing, description: Description) -> Guess:
         'If they are cases, name their masks after them, or give "scanPath" and "maskPath" in dataset.json.',
     )
     strays = tuple(relative_path(root, path) for path in pairing.masks if path not in pairing.partners)
-    return Guess(replace(description, listed=listed), findings + stray_mask_notices(strays), unused, strays)
+    return Guess(replace(description, listed=entries), findings + stray_mask_notices(strays), unused, strays)
 
 
 def pair_known_masks(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> list[Link]:
@@ -244,33 +244,50 @@ def _best_pairing(
     return max(pairings, key=lambda pairing: pairing.score)
 
 
-def _beside_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
+def _like_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
     """Return the indices of the scans that have a mask, and of the similarly named scans that lack one.
 
     `drawn` holds the mask files by the index of their scan.
     """
-    positions = {scan.files[0]: index for index, scan in enumerate(scans)}
-    kinds = [[positions[path] for path in kind] for kind in kinds_of(root, list(positions))]
-    return {index for kind in kinds if not drawn.keys().isdisjoint(kind) for index in kind}
+    # Hashes have no form in common, so each counts as one number.
+    paths = [root / _HASH.sub("0", relative_path(root, scan.files[0])) for scan in scans]
+    positions = {path: position for position, kind in enumerate(kinds_of(root, paths)) for path in kind}
+    # In a kind, any rare word can stand for a number, but logo.png is unlike 17.png.
+    kinds = [(positions[path], any(map(str.isdecimal, stem_of(path.name)))) for path in paths]
+    labelled = {kinds[index] for index in drawn}
+    return {index for index, kind in enumerate(kinds) if kind in labelled}
 
 
-def _healthy(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
-    """Return the indices of the scans that count as cases, in any folder, if a scan without a mask is healthy."""
-    places = [folders_of(root, scan.files[0]) for scan in scans]
-    are_pictures = [ending_of(scan.files[0].name) in PICTURES for scan in scans]
-    drawn_forms = {(are_pictures[index], bool(places[index])) for index in drawn}
-    # A split without any mask is that of a challenge, and does not consist of healthy patients.
-    withheld = {Split.TEST, Split.VALIDATION} - {folder_split(places[index]) for index in drawn}
-    unfit = {name for name in set().union(*places) if _UNLABELLED.search(name) or is_named_for_exclusions(name)}
-    healthy = set()
-    for index, folders in enumerate(places):
-        if folder_split(folders) in withheld or unfit.intersection(folders):
-            continue
-        if not {(are_pictures[index], bool(folders)), (are_pictures[index], False)} & drawn_forms:
-            # This is a preview among volumes, or a figure beside the folders of the scans.
-            continue
-        healthy.add(index)
-    return healthy
+def _refuse_unlike_scans(snapshot: Snapshot, description: Description, others: Sequence[Case]) -> None:
+    """Stop where scans without a mask are healthy, but the `others` are unlike those that `description` lists.
+
+    They may be the controls, or as well another sequence of the ill patients, or figures.
+    """
+    root = snapshot.root
+
+    def split_of(scan: Path) -> Split | None:
+        return folder_split(folders_of(root, scan))
+
+    # A split without any mask is that of a challenge, and no description makes it healthy.
+    labelled = {split_of(each.scans[0][1]) for each in description.listed if each.masks}
+    withheld = {Split.TEST, Split.VALIDATION} - labelled
+    unlike = {scan.files[0]: scan for scan in others if split_of(scan.files[0]) not in withheld}
+    if not unlike:
+        return
+
+    def suggest() -> Iterator[OfferedDescription]:
+        choices = {}
+        commonest = max(kinds_of(root, list(unlike)), key=len)
+        for added in dict.fromkeys([(), tuple(commonest), tuple(unlike)]):
+            names = listed((relative_path(root, path) for path in added), 2)
+            entries = [*description.listed, *(_files_of(root, unlike[path], [], description) for path in added)]
+            entries = [each for each in entries if split_of(each.scans[0][1]) not in withheld]
+            meaning = f"also {names}, as healthy" if added else "only the scans that are like those with a mask"
+            choices[meaning] = list_cases(snapshot, description, entries).cases
+        return Suggestions(snapshot).for_healthy(choices)
+
+    cause = 'some images are unlike the scans that have a mask, so "missingMasks" may not be meant for them'
+    raise UndescribedError(cause, suggest)
 
 
 def _refuse_task_numbers(images: Sequence[Path], pairing: _Pairing | None) -> None:

@@ -13,14 +13,16 @@ from itertools import chain, takewhile
 from pathlib import Path
 from typing import Any
 
+from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import parse_description
+from fedward_imaging.datasets.guessing.pairing import without_other_masks
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.parsing.path_patterns import CASE, CHANNEL, CLASS, GROUPS, LABEL, PATIENT, SPLIT
 from fedward_imaging.datasets.parsing.split_names import split_within
 from fedward_imaging.datasets.parsing.words import folders_of
 from fedward_imaging.datasets.reading.case_list import mask_files
-from fedward_imaging.datasets.reading.patterns import described_cases
+from fedward_imaging.datasets.reading.patterns import described_cases, without_unlabelled_splits
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
 from fedward_imaging.io.formats import ending_of
@@ -45,19 +47,12 @@ def checked_patterns(snapshot: Snapshot, cases: Sequence[Case], *, joins_labels:
     The patterns may also match further scans that have no mask. The result is empty if no patterns fit.
     With `joins_labels`, the patterns of the labels form one list, so that all masks are read alike.
     """
-    base = snapshot.description.folder
     wanted = {frozenset(case.files) for case in cases}
     has_masks = any(case.label or case.masks for case in cases)
-    for groups in _groupings(base, cases):
+    for groups in _groupings(snapshot.description.folder, cases):
         fitting = []
-        for spells_affixes in (False, True):
-            fields = _fields(base, cases, groups, spells_affixes=spells_affixes, joins_labels=joins_labels)
-            if _repeats_a_pattern(fields):
-                continue
-            try:
-                found = described_cases(snapshot, parse_description(base, fields)).cases
-            except RefusedError:
-                continue
+        for fields, table in _tried_patterns(snapshot, cases, groups, joins_labels=joins_labels):
+            found = table.cases
             if wanted == {frozenset(case.files) for case in found if case.label or case.masks or not has_masks}:
                 if len(found) == len(wanted):
                     return fields
@@ -67,6 +62,36 @@ def checked_patterns(snapshot: Snapshot, cases: Sequence[Case], *, joins_labels:
         if fitting:
             return min(fitting, key=lambda each: each[0])[1]
     return {}
+
+
+def exact_patterns(snapshot: Snapshot, cases: Sequence[Case]) -> dict[str, Any]:
+    """Return path patterns that give these cases and no others, with or without a mask; {} if none do."""
+    base = snapshot.description.folder
+    wanted = {frozenset(case.files) for case in cases}
+    drawn = [case for case in cases if case.label or case.masks]
+    for examples in [drawn, cases] if 0 < len(drawn) < len(cases) else [cases]:
+        for groups in _groupings(base, examples):
+            for fields, table in _tried_patterns(snapshot, examples, groups, joins_labels=False):
+                found = without_unlabelled_splits(without_other_masks(base, table)) if drawn else table
+                if wanted == {frozenset(case.files) for case in found.cases}:
+                    return fields
+    return {}
+
+
+def _tried_patterns(
+    snapshot: Snapshot, cases: Sequence[Case], groups: Sequence[Sequence[int]], *, joins_labels: bool
+) -> Iterator[tuple[dict[str, Any], CaseTable]]:
+    """Yield fields with a pattern for each group of cases, and all that they describe in the folder."""
+    base = snapshot.description.folder
+    for spells_affixes in (False, True):
+        fields = _fields(base, cases, groups, spells_affixes=spells_affixes, joins_labels=joins_labels)
+        if _repeats_a_pattern(fields):
+            continue
+        try:
+            found = described_cases(snapshot, parse_description(base, fields))
+        except RefusedError:
+            continue
+        yield fields, found
 
 
 def _repeats_a_pattern(fields: Mapping[str, Any]) -> bool:

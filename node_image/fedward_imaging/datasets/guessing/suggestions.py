@@ -14,7 +14,7 @@ from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description, parse_description
 from fedward_imaging.datasets.guessing.mask_content import kinds_of, masks_by_content
 from fedward_imaging.datasets.guessing.pairing import find_partners, loose_readings, without_other_masks
-from fedward_imaging.datasets.guessing.pattern_writing import checked_patterns, rough_pattern
+from fedward_imaging.datasets.guessing.pattern_writing import checked_patterns, exact_patterns, rough_pattern
 from fedward_imaging.datasets.names import UNNAMED_CHANNEL
 from fedward_imaging.datasets.parsing.words import Words, all_words, path_words, pieces_of, relative_path
 from fedward_imaging.datasets.reading.case_list import with_mask_files
@@ -94,6 +94,23 @@ class Suggestions:
         for groups in (kinds, self._kinds(links, [(mask, scan.files[0]) for scan, mask in links])):
             choices = choices or list(self._choice(meaning, groups, joins_labels=True))
         yield from choices or [WRITE_TABLE]
+
+    def for_healthy(self, choices: Mapping[str, Sequence[Case]]) -> Iterator[OfferedDescription]:
+        """Yield the dataset.json fields that give exactly each set of cases, in which those without a mask are healthy.
+
+        `choices` has the sets by their meaning.
+        """
+        lacks_patterns = False
+        for meaning, cases in choices.items():
+            drawn = sum(bool(case.label or case.masks) for case in cases)
+            for about_patients, grouped in self._with_patients(cases):
+                if fields := exact_patterns(self.snapshot, grouped):
+                    text = ", ".join(filter(None, [meaning, about_patients]))
+                    yield OfferedDescription(text, fields | {"missingMasks": "empty"}, drawn, len(cases) - drawn)
+                else:
+                    lacks_patterns = True
+        if lacks_patterns:
+            yield WRITE_TABLE
 
     def for_unpaired(self) -> Iterator[OfferedDescription]:
         """Yield the dataset.json fields to offer for a folder in which no mask is named after a scan."""

@@ -16,14 +16,13 @@ from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable, Unused
 from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case
-from fedward_imaging.datasets.description import DESCRIPTION, parse_description
-from fedward_imaging.datasets.guessing.pattern_writing import checked_patterns
+from fedward_imaging.datasets.description import DESCRIPTION
+from fedward_imaging.datasets.guessing.pattern_writing import exact_patterns
 from fedward_imaging.datasets.guessing.scan_groups import scan_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.parsing.path_patterns import CLASS
 from fedward_imaging.datasets.parsing.table import is_table
 from fedward_imaging.datasets.parsing.words import relative_path
-from fedward_imaging.datasets.reading.patterns import described_cases
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.patients import describe_patients
 from fedward_imaging.io.formats import ending_of, is_unread_image
@@ -198,7 +197,7 @@ def _example(root: Path, case: Case | None) -> dict[str, str]:
 def _paths(table: CaseTable) -> dict[str, Any]:
     """Return the dataset.json fields, such as "scanPath", that would locate this dataset's files.
 
-    A standard layout needs none.
+    A standard layout needs none. The result is also empty if no patterns give exactly the guessed cases.
     """
     description = table.description
     if table.case_tables:
@@ -208,19 +207,12 @@ def _paths(table: CaseTable) -> dict[str, Any]:
     if description.scan_paths:
         return {key: description.document[key] for key in ("scanPath", "maskPath") if key in description.document}
     if table.has_masks:
-        cases = [case for case in table.cases if case.label or case.masks]
+        cases = list(table.cases)
     elif table.tables.main:
         cases = [replace(case, classes={}) for case in table.cases if case.images]
     else:
         cases = [replace(case, classes={CLASS: name}) for case in table.cases for name in case.classes.values()]
-    fields = checked_patterns(table.snapshot, cases)
-    healthy = {case.image_files for case in table.cases if case.is_blank}
-    if fields and healthy:
-        described = described_cases(table.snapshot, parse_description(description.folder, fields))
-        if healthy - {case.image_files for case in described.cases}:
-            # Whoever copied these patterns would lose the healthy scans that lie elsewhere.
-            return {}
-    return fields
+    return exact_patterns(table.snapshot, cases)
 
 
 def _files_of(cases: Iterable[Case]) -> list[Path]:

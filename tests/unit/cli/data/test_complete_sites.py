@@ -40,23 +40,36 @@ def test_each_site_gets_its_own_rows_of_a_table_beside_class_folders(tmp_path):
         assert {row["image_id"]: row["sex"] for row in rows} == {f"{name}.png": sexes[name] for name in part.cases}
 
 
-@pytest.mark.parametrize("healthy", ["images/ill", "images/healthy"])
-def test_scans_without_a_mask_follow_their_patient_unless_that_has_opted_out(tmp_path, healthy):
-    source = lay_out(tmp_path / "all", "images/ill/P{n}_a.png", "masks/ill/P{n}_a.png", range(10, 18))
-    lay_out(source, healthy + "/P{n}_b.png", "", range(14, 22))
-    lay_out(source, "imagesTs/P{n}_a.png", "", [30, 31])
-    declare(source, patientPattern="^(P[0-9]+)")
+def test_unlike_images_become_no_cases_of_a_site(tmp_path):
+    source = lay_out(tmp_path / "all", "images/P{n}.png|figures/curve_{n}_7.png", "masks/P{n}.png")
+    result = split_dataset(source, tmp_path / "sites", sites=2)
+    copied = {name for part in result.parts.values() for name in scans_in(part.folder)}
+    assert copied == scans_in(source / "images")
+
+
+@pytest.mark.parametrize(
+    ("healthy", "paths", "table"),
+    [
+        ("images/ill", {}, "clinical.csv"),
+        ("images/healthy", {"scanPath": "images/*/{case}.png", "maskPath": "masks/ill/{case}.png"}, "labels.csv"),
+    ],
+)
+def test_scans_without_a_mask_follow_their_patient_unless_that_has_opted_out(tmp_path, healthy, paths, table):
+    source = lay_out(tmp_path / "all", "images/ill/P{n}_1.png", "masks/ill/P{n}_1.png", range(10, 18))
+    lay_out(source, healthy + "/P{n}_2.png", "", range(14, 22))
+    lay_out(source, "imagesTs/P{n}_1.png", "", [30, 31])
+    declare(source, patientPattern="^(P[0-9]+)", **paths)
     (source / "opt-out.txt").write_text("P14\n")
     (source / "clinical.csv").write_text("patient,sex,split\n" + "".join(f"P{n},female,\n" for n in range(10, 22)))
 
     parts = split_dataset(source, tmp_path / "sites", sites=2, test=0.25).parts.values()
 
     copied = sorted(name for part in parts for name in scans_in(part.folder))
-    assert copied == sorted(scans_in(source) - {"P14_a", "P14_b", "P30_a", "P31_a"})
+    assert copied == sorted(scans_in(source) - {"P14_1", "P14_2", "P30_1", "P31_1"})
     patients = [{name[:3] for name in scans_in(part.folder)} for part in parts]
     assert sum(map(len, patients)) == 11
     for part, own in zip(parts, patients, strict=True):
-        assert {row["patient"] for row in rows_in(part.folder / "clinical.csv")} == own
+        assert {row["patient"] for row in rows_in(part.folder / table)} == own
         declare(part.folder, missingMasks="empty")
         declared = open_dataset(part.folder, Selection.for_check()).declared()
         assert {each.name: each.patient for each in declared} == {name: name[:3] for name in scans_in(part.folder)}

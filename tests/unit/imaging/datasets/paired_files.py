@@ -9,6 +9,23 @@ from fedward_imaging.datasets import UndescribedError
 from fedward_imaging.survey import survey
 
 NUMBERS = range(10, 22)
+NAMED_PAIRS = [
+    ("Bilder/{n}.jpg", "Umrisse/{n}.jpg"),
+    ("Original/{n}.tif", "Ground Truth/{n}.gif"),
+    ("{n}_HC.png", "{n}_HC_Annotation.png"),
+    ("all/{n}.jpg", "all/{n}.png"),
+    ("Task1-2_Input/SKIN_{n}.jpg", "Task1_Truth/SKIN_{n}_outline.png"),
+    ("Images/us_{n}-l.png", "Drawn/roi_{n}-l.png"),
+    ("A{n}/A{n}_Photo/A{n}.bmp", "A{n}/A{n}_lesion/A{n}_lesion.bmp"),
+    ("P{p}/slices/{n}.png", "P{p}/masks/{n}.png"),
+    ("P{p}/x{n}.png", "outlines/x{n}.png"),
+    ("case{n}/photo{n}.png", "case{n}/masks/photo{n}.png"),
+    ("volume-{n}.nii", "drawn-{n}.nii"),
+    ("img/img00{n}.nii.gz", "lab/lab00{n}.nii.gz"),
+    ("case_{n}/imaging.nii.gz", "case_{n}/kidney.nii.gz"),
+    ("imagesTr/c{n}_0000.nii.gz", "labelsTr/c{n}.nii.gz"),
+    ("frames/v{p}_00{n}.png", "truth/v{p}_00{n}.png"),
+]
 
 
 def drawing(number, value=255):

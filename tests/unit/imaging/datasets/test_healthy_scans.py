@@ -1,12 +1,14 @@
-"""With "missingMasks": "empty", the declaration decides who is healthy, and not the folders."""
+"""With "missingMasks": "empty", a guess takes only scans like the annotated ones for healthy."""
+
+import hashlib
+import json
+import uuid
 
 import pytest
 from tests.unit.imaging.datasets.paired_files import lay_out
 from tests.unit.imaging.datasets.sites import declare, nnunet
-from typer.testing import CliRunner
 
-from fedward_cli.main import app
-from fedward_imaging.datasets import Selection, at_site
+from fedward_imaging.datasets import Selection, UndescribedError, at_site
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -49,29 +51,69 @@ def test_a_mask_without_a_scan_in_the_folders_of_nnunet_stops_the_site(tmp_path)
         healthy(tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("folder", "are_cases"),
-    [
-        ("images/No_lesion", True),
-        ("normal", True),
-        ("imagesTs", False),
-        ("val/images", False),
-        ("images/unlabelled", False),
-        ("images/withdrawn", False),
-    ],
-)
-def test_healthy_scans_may_lie_in_their_own_folder(tmp_path, folder, are_cases):
+@pytest.mark.parametrize("folder", ["imagesTs", "val/images"])
+def test_the_unlabelled_split_of_a_challenge_is_not_healthy(tmp_path, folder):
     lay_out(tmp_path, "images/Lesion/P{n}.png", "masks/Lesion/P{n}.png", ILL)
     lay_out(tmp_path, folder + "/P{n}.png", "", HEALTHY)
     declare(tmp_path, missingMasks="empty")
-    assert healthy(tmp_path) == ({"P14", "P15", "P16", "P17"} if are_cases else set())
+    assert healthy(tmp_path) == set()
 
 
-def test_the_check_shows_no_patterns_that_would_lose_the_healthy_scans(tmp_path):
-    lay_out(tmp_path, "images/Lesion/P{n}.png", "masks/Lesion/P{n}.png", ILL)
-    lay_out(tmp_path, "images/No_lesion/P{n}.png", "", HEALTHY)
-    assert "scanPath" in CliRunner().invoke(app, ["data", "check", str(tmp_path)]).stdout.partition("example")[0]
+def healthy_scans_of_offers(root):
+    """Return the files that each offered description takes for healthy scans."""
+    declare(root, missingMasks="empty")
+    with pytest.raises(UndescribedError) as refused:
+        healthy(root)
+    offered = []
+    for choice in refused.value.choices:
+        (root / "dataset.json").write_text(json.dumps(choice.fields))
+        cases = open_dataset(root, Selection.for_check()).declared()
+        assert sum(bool(case.label) for case in cases) == len(ILL)
+        offered.append({case.files[0].relative_to(root).as_posix() for case in cases if case.is_blank})
+    return offered
+
+
+@pytest.mark.parametrize(
+    ("scans", "masks", "others"),
+    [
+        ("images/Lesion/P{n}.png", "masks/Lesion/P{n}.png", "images/No_lesion/P{n}.png"),
+        ("images/P{n}.png", "masks/P{n}.png", "normal/P{n}.png"),
+        ("images/P{n}.png", "masks/P{n}.png", "images/unlabelled/P{n}.png"),
+        ("tumour/t{n}.png", "tumour/t{n}_mask.png", "normal/n{n}.png"),
+        ("images/cyst_{n}.png", "masks/cyst_{n}.png", "images/normal_{n}.png"),
+    ],
+)
+def test_unlike_scans_stop_with_a_description_without_and_one_with_them(tmp_path, scans, masks, others):
+    lay_out(lay_out(tmp_path, scans, masks, ILL), others, "", HEALTHY)
+    assert healthy_scans_of_offers(tmp_path) == [set(), {others.format(n=n) for n in HEALTHY}]
+
+
+def test_the_other_sequence_of_an_ill_patient_is_not_healthy(tmp_path):
+    flair = "sub-{n}/anat/sub-{n}_acq-T2sel_FLAIR.nii.gz"
+    scans = flair + "|sub-{n}/anat/sub-{n}_acq-iso08_T1w.nii.gz"
+    lay_out(tmp_path, scans, flair.replace("FLAIR", "FLAIR_roi"), ILL, value=1)
+    lay_out(tmp_path, scans, "", HEALTHY)
+    assert healthy_scans_of_offers(tmp_path)[0] == {flair.format(n=n) for n in HEALTHY}
+
+
+def test_the_controls_are_offered_without_the_figures(tmp_path):
+    lay_out(tmp_path, "images/P{n}.png", "masks/P{n}.png", ILL)
+    lay_out(tmp_path, "normal/P{n}.png|docs/logo.png", "", HEALTHY)
+    controls = {f"normal/P{n}.png" for n in HEALTHY}
+    assert healthy_scans_of_offers(tmp_path) == [set(), controls, controls | {"docs/logo.png"}]
+
+
+def test_a_figure_among_numbered_scans_is_not_healthy(tmp_path):
+    lay_out(tmp_path, "images/{n}.png|images/logo.png", "masks/{n}.png", ILL)
     declare(tmp_path, missingMasks="empty")
-    shown = CliRunner().invoke(app, ["data", "check", str(tmp_path)]).stdout
-    assert "8 usable" in shown
-    assert "scanPath" not in shown
+    with pytest.raises(UndescribedError):
+        healthy(tmp_path)
+
+
+@pytest.mark.parametrize("name_of", [lambda text: text, lambda text: text[:10], lambda text: str(uuid.UUID(text))])
+def test_scans_with_random_names_are_alike(tmp_path, name_of):
+    names = {n: name_of(hashlib.sha256(bytes([n])).hexdigest()[:32]) for n in (*ILL, *HEALTHY)}
+    for n, name in names.items():
+        lay_out(tmp_path, f"images/{name}.png", f"masks/{name}.png" if n in ILL else "", [n])
+    declare(tmp_path, missingMasks="empty")
+    assert healthy(tmp_path) == {names[n] for n in HEALTHY}

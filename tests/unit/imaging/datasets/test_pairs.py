@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from PIL import Image
 from tests.unit.imaging.datasets.found import find_any, find_cases, find_classified
-from tests.unit.imaging.datasets.paired_files import NUMBERS, drawing, lay_out, pairs_of, warnings_of
+from tests.unit.imaging.datasets.paired_files import NAMED_PAIRS, NUMBERS, drawing, lay_out, pairs_of, warnings_of
 from tests.unit.imaging.datasets.sites import declare, sizes_of, write
 
 from fedward_cli.data.split import split_dataset
@@ -13,26 +13,7 @@ from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 
 
-@pytest.mark.parametrize(
-    ("scan", "mask"),
-    [
-        ("Bilder/{n}.jpg", "Umrisse/{n}.jpg"),
-        ("Original/{n}.tif", "Ground Truth/{n}.gif"),
-        ("{n}_HC.png", "{n}_HC_Annotation.png"),
-        ("all/{n}.jpg", "all/{n}.png"),
-        ("Task1-2_Input/SKIN_{n}.jpg", "Task1_Truth/SKIN_{n}_outline.png"),
-        ("Images/us_{n}-l.png", "Drawn/roi_{n}-l.png"),
-        ("A{n}/A{n}_Photo/A{n}.bmp", "A{n}/A{n}_lesion/A{n}_lesion.bmp"),
-        ("P{p}/slices/{n}.png", "P{p}/masks/{n}.png"),
-        ("P{p}/x{n}.png", "outlines/x{n}.png"),
-        ("case{n}/photo{n}.png", "case{n}/masks/photo{n}.png"),
-        ("volume-{n}.nii", "drawn-{n}.nii"),
-        ("img/img00{n}.nii.gz", "lab/lab00{n}.nii.gz"),
-        ("case_{n}/imaging.nii.gz", "case_{n}/kidney.nii.gz"),
-        ("imagesTr/c{n}_0000.nii.gz", "labelsTr/c{n}.nii.gz"),
-        ("frames/v{p}_00{n}.png", "truth/v{p}_00{n}.png"),
-    ],
-)
+@pytest.mark.parametrize(("scan", "mask"), NAMED_PAIRS)
 def test_each_scan_gets_the_mask_that_is_named_after_it(tmp_path, scan, mask):
     lay_out(tmp_path, scan, mask)
     assert pairs_of(tmp_path) == {(scan.format(n=n, p=n // 2), mask.format(n=n, p=n // 2)) for n in NUMBERS}
