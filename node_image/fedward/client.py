@@ -23,7 +23,8 @@ from fedward.exchange import tensor_settings
 from fedward.initial import find_unexchanged, load_initial
 from fedward.job_file import Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, copy_buffers, tied_parameters
-from fedward.splits import check_unlisted_cases, has_test, identifiers, is_external, place
+from fedward.own_loader import check_own_loader
+from fedward.splits import has_test, identifiers, is_external, place
 from fedward.standalone import Standalone
 from fedward.task import Task
 from fedward.tensor_roles import write_roles
@@ -173,6 +174,7 @@ class Federation:
         self.test_cases: int | None = None
         self._has_listed_cases = False  # through `cases` or `split`
         self._patient_counts: dict[str, Any] = {}  # of a built-in task, by split
+        self._dataset_patients: dict[str, Any] = {}  # of a script that has not listed its cases
         self._used_patients: set[str] = set()  # for training or validation
         self._test_patients: set[str] = set()
         self._cohort_names: dict[str, str] = {}  # of patients, by the program's names
@@ -269,7 +271,7 @@ class Federation:
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         if not self._is_connected:
             if self._job.plan["model"].get("script") and not self._has_listed_cases:
-                check_unlisted_cases(self._job)
+                self._dataset_patients = check_own_loader(self._job)
             self._announced_cases = self.training_cases
             self._connect()
         while (message := self._receive()) is not None:
@@ -294,6 +296,7 @@ class Federation:
             "skipped": self.skipped_cases,
             "set_aside": self.set_aside_cases,
             "traits": self.traits,
+            "dataset_patients": self._dataset_patients,
         }
         processes = int(os.environ.get("WORLD_SIZE", "1"))
         self._send(

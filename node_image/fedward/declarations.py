@@ -12,6 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from fedward_protocol.datasets.enrolment import Candidate
+from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_matching import Matches
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.splits import Split
@@ -28,6 +30,7 @@ class Declared:
         may_have_opted_out: The dataset has opt-outs, and declares only the patients of other cases.
         refusal: The error for a program that lists the case, if a file that Fedward does not read holds it out.
         is_held_out: The hospital keeps this labelled case from training and validation, or has set it aside.
+        is_in_split_folder: The case lies in a folder that is named after its split, such as test/.
         aliases: The other names of the case and its patient, which an opt-out can use.
         scans: Those of the `files` that are no masks.
         drawn_with: The lot of suspected patients and near-duplicates with whom the case stays in one split, if any.
@@ -45,6 +48,7 @@ class Declared:
     scans: tuple[Path, ...] = ()
     may_have_opted_out: bool = False
     is_held_out: bool = False
+    is_in_split_folder: bool = False
     drawn_with: str | None = None
     classes: frozenset[tuple[str, str]] = frozenset()
 
@@ -85,6 +89,13 @@ class Declarations:
     def find_patient(self, name: str) -> Declared | None:
         """Return the hospital's entry for the patient called `name`, or else for the case of that name; or None."""
         return _enforced(self._by_patient.get(name) or self._by_name.get(name))
+
+    def named(self) -> Iterator[Named]:
+        """Yield the names by which an opt-out can refer to each case."""
+        for case in self.cases:
+            yield Candidate(case.name, case.patient, case.split, aliases=case.aliases, files=case.files).named(
+                self.root
+            )
 
     def restricts_cases(self) -> bool:
         """Return whether the hospital has excluded any case, or assigned one to a split."""

@@ -15,12 +15,11 @@ from typing import Any
 from fedward.declarations import Declarations
 from fedward.given_cases import GivenCase, groups_of, joined_groups, recognise, with_all_names, with_contents
 from fedward.job_file import Job
-from fedward.withdrawals import check_enforced, check_no_opt_outs, match_withdrawals
+from fedward.withdrawals import check_enforced, check_own_numbering, match_withdrawals
 from fedward_protocol.datasets.enrolment import Candidate, CohortFolder, Enrolment
 from fedward_protocol.datasets.file_digests import FILE_DIGESTS
 from fedward_protocol.datasets.fitted_split import DrawnPatient, fit_split
 from fedward_protocol.datasets.lots import choose_lots, choose_lots_of_folds
-from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.patient_split import seed_of_split
 from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.plan import Data, Plan
@@ -95,7 +94,9 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
     if is_earlier:
         given = [replace(each, named=each.own) for each in given]
     withdrawals = match_withdrawals(given, declarations)
-    check_enforced(given, declarations, enrolment.lines_without_patient(withdrawals))
+    unsettled = enrolment.lines_without_patient(withdrawals)
+    check_enforced(given, declarations, unsettled)
+    check_own_numbering(given, declarations, withdrawals, unsettled)
     if not members:
         _check_recognised(given, declarations, job)
     _warn_of_unknown(given, declarations)
@@ -116,20 +117,6 @@ def place(cases: Sequence[object], patients: list[str] | None, job: Job, propose
         placed[each.named] if is_allowed else Split.UNUSED for each, is_allowed in zip(given, allowed, strict=True)
     ]
     return Placement(splits, [each.named.patient for each in given])
-
-
-def check_unlisted_cases(job: Job) -> None:
-    """Refuse a script that opens the files by itself, if a patient in its datasets may have opted out."""
-    for root in job.folders:
-        if not read_opt_outs(root).lines:
-            continue
-        try:
-            from fedward_imaging.programs.declarations import read_declarations
-
-            declarations = read_declarations(root, Data.model_validate(job.plan["data"]))
-        except ModuleNotFoundError:  # in a researcher's own image
-            declarations = Declarations(root)
-        check_no_opt_outs(declarations)
 
 
 def _are_allowed(

@@ -6,13 +6,16 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 from fedward.declarations import Declarations
 from fedward.given_cases import GivenCase, are_positions
 from fedward_protocol.datasets.consent_columns import TABLES
+from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_files import find_lists, may_be_opt_out_list
-from fedward_protocol.datasets.opt_out_matching import Doubt, LineMatch, Matches, Objection, match_lines
+from fedward_protocol.datasets.opt_out_forms import check_numbering
+from fedward_protocol.datasets.opt_out_matching import Doubt, LineMatch, Matches, match_lines, places_of
 from fedward_protocol.datasets.opt_outs import Line, read_opt_outs
 from fedward_protocol.parsing.text import readable_text
 from fedward_protocol.reasons import Reason, RefusedError
@@ -89,13 +92,26 @@ def check_no_opt_outs(declarations: Declarations) -> None:
     absent = {each.line for each in declarations.opt_outs.verdicts if each.doubt is Doubt.NOBODY}
     if lines := [line for line in read_opt_outs(root).lines if line not in absent and not line.is_header]:
         raise _not_enforceable(lines)
+    check_numbering(declarations.opt_outs, declarations.named(), absent)
+
+
+def check_own_numbering(
+    cases: Sequence[GivenCase], declarations: Declarations, matches: Matches, unsettled: Iterable[Line]
+) -> None:
+    """Raise an error if an opt-out has the form of neither the hospital's names nor the program's.
+
+    `matches` is the result of `match_withdrawals`. The other arguments are those of `check_enforced`.
+    """
+    own = (each.named(declarations.root) for each in dict.fromkeys(case.own for case in cases))
+    if are_positions([case.own.patient for case in cases]):
+        own = (Named([], [""], each.files) for each in own)
+    check_numbering(matches, chain(declarations.named(), own), unsettled)
 
 
 def _not_enforceable(lines: Iterable[Line]) -> RefusedError:
     """Return the refusal for opt-outs that cannot be related to a program's cases. It names no patient."""
-    ordered = tuple(sorted(lines, key=lambda line: (line.file, line.number)))
     detail = (
-        f"{Objection(Doubt.NOBODY, ordered, frozenset()).places}: the opt-out cannot be enforced, because the "
+        f"{places_of(lines)}: the opt-out cannot be enforced, because the "
         "program's cases do not show whose they are; use federation.cases(), or list the cases by their files "
         "for federation.split() or in the bundle. Call either function before the loop over the tasks. "
         "Or remove the patient from the dataset, and then start the line with #"

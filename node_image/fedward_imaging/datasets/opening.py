@@ -31,6 +31,7 @@ from fedward_imaging.datasets.parsing.table import is_table
 from fedward_imaging.datasets.reading.common_grid import declared_grid_channel
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.snapshot import Snapshot
+from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
 from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient, with_common_patients
 from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
 from fedward_imaging.datasets.tables.table_search import has_table
@@ -54,6 +55,7 @@ __all__ = [
     "has_declared_patient",
     "has_no_labels",
     "with_common_patients",
+    "splits_of_folders",
     "open_dataset",
     "open_without_labels",
     "notices_for_program",

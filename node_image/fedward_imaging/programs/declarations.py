@@ -20,6 +20,7 @@ from fedward_imaging.datasets import (
     DESCRIPTION,
     SPLIT,
     Case,
+    Checked,
     Exclusion,
     Selection,
     Snapshot,
@@ -35,6 +36,7 @@ from fedward_imaging.datasets.opening import (
     open_dataset,
     open_without_labels,
     recorded_reader,
+    splits_of_folders,
 )
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.identifiers import caseless
@@ -54,7 +56,9 @@ _HELD_OUT = {
 _log = logging.getLogger(__name__)
 
 
-def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_private: bool = True) -> Declarations:
+def read_declarations(
+    root: Path, data: Data, *, draws_split: bool = False, is_private: bool = True, finds_copies: bool = False
+) -> Declarations:
     """Return the patients, splits, exclusions and opt-outs that the hospital has declared for a dataset's cases.
 
     The result has no cases if Fedward cannot read the folder's layout, which only the training program may know.
@@ -62,6 +66,7 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
     Args:
         draws_split: The caller is going to divide the patients.
         is_private: The job may state an ε. Otherwise a new split requires reading the scans, to find near-duplicates.
+        finds_copies: Read the scans if a patient has opted out, to exclude the near-duplicates of theirs.
 
     Raises:
         RefusedError: a declaration is damaged, or the dataset's patients, split or `setAside` cannot be followed.
@@ -82,15 +87,19 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
     if draws_split and not dataset.table.ignores_labels:  # otherwise a mask may count as a scan without a patient
         dataset.check_patients()
     checked = _checked(dataset) if draws_split and not is_private else None
+    if finds_copies and not checked and dataset.opt_outs_with_test_scans().excluded:
+        dataset.exclude_copies(_read_remaining(dataset))
     lots = _lots(checked) if checked else dataset.suspected_lots()
     copies = checked.copies_of_held_out if checked else frozenset()
     cases = []
     doubtful = dataset.may_have_opted_out()
-    for found in [*dataset.declared(), *dataset.declared_test_scans()]:
+    rows = [*dataset.declared(), *dataset.declared_test_scans()]
+    for found, of_folder in zip(rows, splits_of_folders(root, rows), strict=True):
         classes = frozenset(() if is_private else found.classes.items())
         case = replace(_declared(found, data), drawn_with=lots.get(found.patient_or_name), classes=classes)
         if case.name in copies:
             case = replace(case, split=Split.UNUSED)
+        case = replace(case, is_in_split_folder=of_folder is found.split)
         cases.append(replace(case, refusal=refusals.get(found.name), may_have_opted_out=found.name in doubtful))
     return Declarations(root, cases, dataset.opt_outs_with_test_scans())
 
@@ -98,7 +107,7 @@ def read_declarations(root: Path, data: Data, *, draws_split: bool = False, is_p
 def declarations_of_job(root: Path, plan: Plan, *, is_external: bool) -> Declarations:
     """Return `read_declarations` for a site of the job with this plan."""
     is_private = may_be_private(plan.training, plan.evaluation, plan.model.script)
-    return read_declarations(root, plan.data, draws_split=not is_external, is_private=is_private)
+    return read_declarations(root, plan.data, draws_split=not is_external, is_private=is_private, finds_copies=True)
 
 
 def _checked(dataset: Dataset) -> CheckedDataset[None] | None:
@@ -110,6 +119,13 @@ def _checked(dataset: Dataset) -> CheckedDataset[None] | None:
         return dataset.check(read)
     except RefusedError:
         return None
+
+
+def _read_remaining(dataset: Dataset) -> list[Checked[None]]:
+    pairs = zip(dataset.table.cases, dataset.declared(), strict=True)
+    cases = tuple(case for case, row in pairs if not row.exclusion)
+    read: Reader[None] = recorded_reader(dataset.channels, reading_threads())
+    return read(replace(dataset.table, cases=cases))
 
 
 def _lots(checked: CheckedDataset[None]) -> dict[str, str]:

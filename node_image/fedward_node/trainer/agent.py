@@ -251,6 +251,7 @@ class Agent:
             set_aside_cases=cases.set_aside,
             traits=cases.traits,
             patients=count_messages(cases.patients),
+            dataset_patients=pb.DatasetPatients(**cases.dataset_patients),
             planned_epsilon=planned_epsilon,
             plan=self._plan.canonical(),
             packs=True,

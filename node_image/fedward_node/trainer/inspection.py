@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.cpu import reading_threads
@@ -84,7 +83,7 @@ def write_report(data: Path, layout: str, out: Path) -> Inspection:
     except UnreadableOptOutsError as refused:
         report = Report(Inspection(obstacle=Obstacle.DATASET_UNREADABLE), opt_outs=OptOutCheck(message=refused.detail))
     else:
-        report = replace(_survey(data, layout, with_statistics=bool(folder)), opt_outs=opt_outs)
+        report = _survey(data, layout, opt_outs, with_statistics=bool(folder))
     first, *others = report.parts()
     out.write_text(first)
     for number, part in enumerate(others, 1):
@@ -92,20 +91,25 @@ def write_report(data: Path, layout: str, out: Path) -> Inspection:
     return report.inspection
 
 
-def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
+def _survey(data: Path, layout: str, opt_outs: OptOutCheck, *, with_statistics: bool) -> Report:
     if layout == "files":
-        return Report(inspect(data, layout))
+        return Report(inspect(data, layout), opt_outs=opt_outs)
     try:
         min_cases = max(int(os.environ[MIN_CASES_VARIABLE]), 1)
         found = survey(
             data, layout=layout, threads=reading_threads(), min_cases=min_cases, any_task=True, may_lack_channels=True
         )
     except RefusedError as refused:
-        return Report(inspect(data, layout), refusal=refused.detail)  # with the obstacle
+        return Report(inspect(data, layout), refusal=refused.detail, opt_outs=opt_outs)  # with the obstacle
     warnings: Counter[str] = Counter()
     for notice in found.notices:
         if notice.code not in _OF_OPT_OUTS:
             warnings[notice.code] += notice.count
+    # Only the scans show the cases that are held back for resembling a patient who has opted out.
+    doubts = [notice for notice in found.notices if notice.code in _OF_OPT_OUTS]
+    if unclear := sum(notice.count for notice in doubts if notice.code == Code.OPT_OUT_UNCLEAR):
+        message = "; ".join(notice.message for notice in doubts)[:LONGEST_OPT_OUT_MESSAGE]
+        opt_outs = opt_outs.model_copy(update={"unclear": unclear, "message": message})
     statistics = found.statistics if with_statistics else None
     return Report(
         found.inspection,
@@ -113,6 +117,7 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
         statistics,
         found.patients,
         found.small_groups,
+        opt_outs=opt_outs,
         declares_patients=found.declares_patients,
         declared_split=found.declared_split,
         content_digest=found.content_digest,
@@ -133,9 +138,11 @@ def _check_opt_outs(data: Path, layout: str) -> OptOutCheck:
     if layout == "files":
         return OptOutCheck(lines=lines)
     try:
-        matches = open_dataset(data, Selection.for_check(layout=layout)).opt_outs
+        dataset = open_dataset(data, Selection.for_check(layout=layout))
     except RefusedError:
         return OptOutCheck(lines=lines)
+    dataset.check_opt_outs()
+    matches = dataset.opt_outs
     doubts = [each.doubt for each in matches.verdicts if each.doubt]
     unknown = doubts.count(Doubt.NOBODY)
     message = "; ".join(each.message for each in matches.objections())[:LONGEST_OPT_OUT_MESSAGE]

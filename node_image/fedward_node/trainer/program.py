@@ -58,6 +58,7 @@ class Cases:
     set_aside: int = 0
     traits: Sequence[str] = ()
     patients: CountsBySplit = field(default_factory=dict)
+    dataset_patients: dict[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, Line
 from fedward_protocol.text import listed
 
 _ENDING = re.compile(r"\.[a-z][a-z0-9]{1,3}(\.gz)?$", re.IGNORECASE)
-_DATE = re.compile(r"(?<![\w.-])(\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](\d\d|\d{4}))(?![\w-])")
+DATE = re.compile(r"(?<![\w.-])(\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](\d\d|\d{4}))(?![\w-])")
 _SEPARATOR = re.compile(r"[\W_]+")
 _LOOKALIKES = str.maketrans("oil", "011")
 _FEW_PATIENTS = 10
@@ -97,9 +97,7 @@ class Objection:
 
     @property
     def places(self) -> str:
-        by_file = [(file, [str(line.number) for line in lines]) for file, lines in groupby(self.lines, _file_of)]
-        places = (f"{file}, line{'s' * (len(numbers) > 1)} {listed(numbers, 10)}" for file, numbers in by_file)
-        return listed(places, 3, " and ")
+        return places_of(self.lines)
 
     @property
     def message(self) -> str:
@@ -218,7 +216,7 @@ class PatientIndex:
 
     def mentioned(self, cell: str) -> set[str]:
         """Return the patients whom a free-text cell of an opt-out line names, by its whole text or one of its words."""
-        text = _DATE.sub("", cell)
+        text = DATE.sub("", cell)
         words = [word for word in re.split(r"[\s,;|/]+", text) if word and not SHORT_NUMBER.fullmatch(word)]
         fits = [self.fitting(each) or self.alike(each) for each in (text.strip(), *words) if each]
         # What several patients share is a class or a folder.
@@ -226,13 +224,13 @@ class PatientIndex:
 
     def near(self, written: str) -> set[str]:
         """Return the patients whose names resemble a name that fits nobody exactly."""
-        name = _DATE.sub("", written).strip()
+        name = DATE.sub("", written).strip()
         wholes, parts = self._similar
         spellings = [name, *map(without_ending, re.split(r"[/\\]", name)[-1:])]
         found = self.numbered(spellings[-1]) | self.mentioned(name)
         for spelling in filter(None, spellings):
             found |= self._unless_everybody(_look_up(wholes, spelling) | _look_up(parts, spelling))
-        for part in _parts(name):
+        for part in name_parts(name):
             fits = self._unless_everybody(_look_up(wholes, part) or _look_up(parts, part))
             found |= fits if len(fits) <= _FEW_PATIENTS else set()
         for shortened in _without_one_character(name, may_be_hash=self._has_hashes):
@@ -266,7 +264,7 @@ class PatientIndex:
             names = {*case.names, *case.patients, *(each for each in in_paths if not SHORT_NUMBER.fullmatch(each))}
             for spelling in {each for name in names if name for each in _spellings(name)}:
                 wholes[spelling].add(case.patients[0])
-            for spelling in {each for name in names for part in _parts(name) for each in _spellings(part)}:
+            for spelling in {each for name in names for part in name_parts(name) for each in _spellings(part)}:
                 parts[spelling].add(case.patients[0])
             for folder in {each for path in case.files for each in path.split("/")[:-1] if each.isdecimal()}:
                 parts[loose(folder)].add(case.patients[0])
@@ -280,8 +278,12 @@ class PatientIndex:
         return set() if 1 < len(patients) == len(self._everybody) else patients
 
 
-def _file_of(line: Line) -> str:
-    return line.file
+def places_of(lines: Iterable[Line]) -> str:
+    """Return the files and numbers of some lines, for a message that names no patient."""
+    ordered = sorted(lines, key=lambda line: (line.file, line.number))
+    by_file = [(file, [str(line.number) for line in own]) for file, own in groupby(ordered, lambda line: line.file)]
+    places = (f"{file}, line{'s' * (len(numbers) > 1)} {listed(numbers, 10)}" for file, numbers in by_file)
+    return listed(places, 3, " and ")
 
 
 def without_ending(name: str) -> str:
@@ -317,7 +319,7 @@ def _without_one_character(name: str, *, may_be_hash: bool) -> Iterator[str]:
         yield spelling[:place] + spelling[place + 1 :]
 
 
-def _parts(name: str) -> Iterator[str]:
+def name_parts(name: str) -> Iterator[str]:
     """Yield the beginnings and the words of a name that can stand for a patient: P17 for scan_P17 and P17_left."""
     beginnings = [name[: separator.start()] for separator in _SEPARATOR.finditer(name)]
     words = [word for word in _SEPARATOR.split(name) if not SHORT_NUMBER.fullmatch(word)]

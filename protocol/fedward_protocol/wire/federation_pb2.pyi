@@ -1293,6 +1293,7 @@ class Hello(_message.Message):
     PACKS_FIELD_NUMBER: _builtins.int
     IS_PREPARING_FIELD_NUMBER: _builtins.int
     PATIENTS_FIELD_NUMBER: _builtins.int
+    DATASET_PATIENTS_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     software: _builtins.str
     training_cases: _builtins.int
@@ -1322,6 +1323,10 @@ class Hello(_message.Message):
     def patients(self) -> _containers.MessageMap[_builtins.str, Global___PatientCounts]:
         """of a built-in task, by split"""
 
+    @_builtins.property
+    def dataset_patients(self) -> Global___DatasetPatients:
+        """from the trainer to its gateway, which does not pass it on"""
+
     def __init__(
         self,
         *,
@@ -1339,14 +1344,45 @@ class Hello(_message.Message):
         packs: _builtins.bool = ...,
         is_preparing: _builtins.bool = ...,
         patients: _abc.Mapping[_builtins.str, Global___PatientCounts] | None = ...,
+        dataset_patients: Global___DatasetPatients | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "versions", b"versions"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dataset_patients", b"dataset_patients", "job", b"job", "versions", b"versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_preparing", b"is_preparing", "job", b"job", "packs", b"packs", "patients", b"patients", "plan", b"plan", "planned_epsilon", b"planned_epsilon", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dataset_patients", b"dataset_patients", "is_preparing", b"is_preparing", "job", b"job", "packs", b"packs", "patients", b"patients", "plan", b"plan", "planned_epsilon", b"planned_epsilon", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "traits", b"traits", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Hello: _TypeAlias = Hello  # noqa: Y015
+
+@_typing.final
+class DatasetPatients(_message.Message):
+    """The patients in the dataset of a script that opens its files by itself, and so has no cohort."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATIENTS_FIELD_NUMBER: _builtins.int
+    CASES_FIELD_NUMBER: _builtins.int
+    MOST_CASES_FIELD_NUMBER: _builtins.int
+    patients: _builtins.int
+    cases: _builtins.int
+    @_builtins.property
+    def most_cases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """of each of the minCases patients who have most, the largest first"""
+
+    def __init__(
+        self,
+        *,
+        patients: _builtins.int = ...,
+        cases: _builtins.int = ...,
+        most_cases: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "most_cases", b"most_cases", "patients", b"patients"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DatasetPatients: _TypeAlias = DatasetPatients  # noqa: Y015
 
 @_typing.final
 class PatientCounts(_message.Message):

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import compress
+from itertools import chain, compress, pairwise
 from typing import Any, Generic, TypeAlias
 
 from fedward_imaging.datasets.case_table import CaseTable
@@ -14,10 +14,12 @@ from fedward_imaging.datasets.cases import Case, Checked, Exclusion, T
 from fedward_imaging.datasets.checking.cache.entries import open_record
 from fedward_imaging.datasets.checking.incomplete import check_offered, with_incomplete_cases
 from fedward_imaging.datasets.checking.near_duplicates.cases import NearCopies, resembling
+from fedward_imaging.datasets.checking.near_duplicates.search import groups_of
 from fedward_imaging.datasets.declarations.unread import Unread, find_unread, has_suspects
 from fedward_imaging.datasets.opened.excluded_copies import Originals
 from fedward_imaging.datasets.opened.misreadings import refuse_misreadings, refuse_unclear_cells
 from fedward_imaging.datasets.opened.unnamed import with_names_of_model
+from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.reading.common_grid import with_common_grid
 from fedward_imaging.datasets.refusals import ExplainedError, at_site
 from fedward_imaging.datasets.selection import Selection
@@ -37,9 +39,12 @@ from fedward_imaging.datasets.splits.split import (
     without_unscorable_groups,
 )
 from fedward_imaging.datasets.splits.suspects import Suspects, check_suspects, find_suspects, suspect_notices
-from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice, without_known_patient
+from fedward_imaging.datasets.splits.unknown_patients import OF_HOSPITAL, with_left_out_notice, without_known_patient
+from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
+from fedward_protocol.datasets.name_index import Named
+from fedward_protocol.datasets.opt_out_forms import check_numbering
 from fedward_protocol.datasets.opt_out_matching import Matches, match_lines
 from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.reasons import Reason, RefusedError
@@ -112,10 +117,11 @@ class Dataset:
         self._without_patient = without_known_patient(self.table, has_opt_outs=self._has_opt_outs())
         self._copies: dict[str, Exclusion] = {}
         self._rows: list[Case] | None = None
-        self._signatures: dict[str, bytes] = {}
-        self._originals = self._excluded_originals()
+        self._hold_back(self.opt_outs.excluded)
         others = (case for case, _ in self._without_opt_outs() if case.name not in self.set_aside)
-        self.exclude_copies(self._originals.with_similar_files(others))
+        self._exclude_exact_copies(
+            self._originals().with_similar_files(case for case in others if case.name not in self._copies)
+        )
         self._erase_departed()
 
     def declared(self) -> list[Case]:
@@ -175,25 +181,20 @@ class Dataset:
         return Matches(tuple(verdicts))
 
     def opt_out_notices(self) -> list[SiteFinding]:
-        """Warn about the lines of the opt-out list that name no patient, or several, and about unlisted copies."""
-        copies = finding_about(
+        """Warn about the opt-outs that name no patient, or several, and about the cases that they hold back."""
+        held_back = finding_about(
             self.copies(Exclusion.OPTED_OUT),
             Code.OPT_OUT_UNCLEAR,
-            "a scan of a patient who has opted out also exists under another name, whose cases are left out too",
-            "Add these cases to the opt-outs. Otherwise they are used again once the first scan is deleted.",
+            "cases may show a patient who has opted out, judging by their names or scans, and are left out too",
+            "If they do, add them to the opt-outs before you delete any scan, or they will be used again. If only the "
+            "names are alike, declare the patients.",
         )
-        near_copies = finding_about(
-            self._near_copies_of_opted_out(),
-            Code.OPT_OUT_UNCLEAR,
-            "cases have nearly the same scan as a patient who has opted out, and are still used",
-            "Compare the scans before you delete any. If they show that patient, add these cases to the opt-outs.",
-        )
-        return [*opt_out_notices(self.table, self.selection.data, self.opt_outs), *copies, *near_copies]
+        return [*opt_out_notices(self.table, self.selection.data, self.opt_outs), *held_back]
 
     def copies(self, exclusion: Exclusion) -> list[str]:
-        """Return the names of the cases that an exclusion reaches only because they repeat an excluded case.
+        """Return the names of the cases that an exclusion reaches only because they resemble an excluded case.
 
-        Copied files are known from the start. `check` adds those with the same voxels in other bytes.
+        Copied files and suspected patients are known from the start. `check` adds what only the voxels show.
         """
         return sorted(name for name, each in self._copies.items() if each is exclusion)
 
@@ -219,6 +220,8 @@ class Dataset:
                 Also if the dataset would be misread.
         """
         self.check_channels()
+        if self.selection.refuses_misreadings:
+            self.check_opt_outs()
         if self._refuses_misreadings():
             refuse_unclear_cells(
                 self.table, {case.name: patient for case, patient in self._without_opt_outs()}, self.selection
@@ -253,6 +256,17 @@ class Dataset:
         """Raise RefusedError (MODALITY_MISSING) if the dataset lacks a channel that is read."""
         check_offered(self.table, self.channels)
 
+    def check_opt_outs(self) -> None:
+        """Refuse opt-outs in another numbering than the dataset's, which may mean any of its patients."""
+        matches = self.opt_outs_with_test_scans()
+        pairs = [*zip(self.table.cases, self._patients, strict=True), *self._test_scans()]
+        cases = (candidate_of(case, patient).named(self._root) for case, patient in pairs)
+        # A line may also name a scan that only another task reads.
+        unused = (
+            Named([], [""], [relative_path(self._root, path)]) for path in self.table.unused if ending_of(path.name)
+        )
+        check_numbering(matches, chain(cases, unused), self.enrolment.lines_without_patient(matches))
+
     def check_patients(self) -> None:
         """Refuse to draw a new split through patients whom the dataset has meant to declare, or may have to."""
         if self.selection.is_external or self.enrolment.has_begun():
@@ -270,17 +284,18 @@ class Dataset:
         check_suspects(self.table, suspects, undeclared)
 
     def exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
-        """Exclude those of the checked cases that repeat an excluded case."""
-        self._signatures |= {each.case.name: each.signature for each in checked if each.is_usable}
-        of_opted_out, of_set_aside = self._originals.copies_among(checked)
-        self._copies |= dict.fromkeys(of_set_aside, Exclusion.SET_ASIDE)
-        # Cases with equal images are one patient's, so the other visits of the copy leave too.
-        others = self._without_opt_outs()
-        patients = {patient for case, patient in others if case.name in of_opted_out}
-        self._copies |= {case.name: Exclusion.OPTED_OUT for case, patient in others if patient in patients}
-        if of_opted_out or of_set_aside:
-            self._rows = None
-        if of_opted_out:
+        """Exclude those of the checked cases that repeat an excluded case, or nearly repeat an opted-out scan."""
+        self._exclude_exact_copies(checked)
+        remaining = {each.case.name: each.signature for each in checked if each.case.name not in self._copies}
+        originals = self._originals().opted_out_signatures() if any(remaining.values()) else []
+        while any(originals):
+            signatures = [remaining.get(case.name, b"") for case in self.table.cases]
+            self._hold_back(
+                {self._patients[at] for at in resembling(self._root, originals, signatures, self._patients)}
+            )
+            # The other scans of these patients can have near-duplicates too.
+            originals = [remaining.pop(name) for name in self.copies(Exclusion.OPTED_OUT) if name in remaining]
+        if self.copies(Exclusion.OPTED_OUT):
             self._erase_departed()
 
     def notices_about(self, checked: Sequence[Checked[Any]]) -> list[SiteFinding]:
@@ -372,14 +387,32 @@ class Dataset:
         # An external site draws no split, but must not test the near-duplicate of a case that the model has seen.
         return not self.selection.is_external or self.enrolment.follows_other_jobs()
 
-    def _near_copies_of_opted_out(self) -> list[str]:
-        """Return the names of the checked cases that resemble an opted-out scan. They may show somebody else."""
-        cases = self.table.cases
-        signatures = [b"" if case.name in self._copies else self._signatures.get(case.name, b"") for case in cases]
-        if not (self.opt_outs.verdicts and any(signatures)):
-            return []
-        originals = self._originals.opted_out_signatures()
-        return [cases[at].name for at in resembling(self._root, originals, signatures, self._patients)]
+    def _exclude_exact_copies(self, checked: Sequence[Checked[Any]]) -> None:
+        of_opted_out, of_set_aside = self._originals().copies_among(checked)
+        self._copies = dict.fromkeys(of_set_aside, Exclusion.SET_ASIDE) | self._copies
+        self._hold_back(self._patients_of(of_opted_out))
+
+    def _hold_back(self, patients: Collection[str]) -> None:
+        """Exclude the cases of these patients, and of all who seem to be the same person, as if they had opted out."""
+        self._rows = None
+        if not patients:
+            return
+        held = set(patients).union(*(group for group in self._same_people if not group.isdisjoint(patients)))
+        self._copies |= {
+            case.name: Exclusion.OPTED_OUT for case, patient in self._without_opt_outs() if patient in held
+        }
+
+    @cached_property
+    def _same_people(self) -> list[set[str]]:
+        """The groups of patients who may be one person. Every job holds back those whom the data check does."""
+        groups = (
+            group for each in find_suspects(self.table, OF_HOSPITAL, may_use_classes=True) for group in each.groups
+        )
+        return groups_of(link for group in groups for link in pairwise(self._patients[at] for at in group))
+
+    def _patients_of(self, cases: Collection[str]) -> set[str]:
+        names = set(cases)
+        return {patient for case, patient in zip(self.table.cases, self._patients, strict=True) if case.name in names}
 
     def _erase_departed(self) -> None:
         """Erase from the record the files that are gone, and those of the patients who have opted out."""
@@ -404,8 +437,8 @@ class Dataset:
         pairs = zip(self.table.cases, self._patients, strict=True)
         return [(case, patient) for case, patient in pairs if patient not in opted_out]
 
-    def _excluded_originals(self) -> Originals:
-        patients = self.opt_outs_with_test_scans().excluded
+    def _originals(self) -> Originals:
+        patients = self.opt_outs_with_test_scans().excluded | self._patients_of(self.copies(Exclusion.OPTED_OUT))
         pairs = [*zip(self.table.cases, self._patients, strict=True), *self._test_scans()]
         opted_out = [case for case, patient in pairs if patient in patients and case.images]
         aside = [case for case in self.table.cases if case.name in self.set_aside]
@@ -456,7 +489,7 @@ class CheckedDataset(Generic[T]):
     Attributes:
         cases: One for each case of the folder. An excluded case counts as unusable.
         drawn_with: For each patient who stays with suspects or near-duplicates in a drawn split, the name of their
-            lot. They remain different patients for opt-outs, counts and privacy.
+            lot. They remain different patients for counts and privacy.
         copies_of_held_out: The names of the cases that are left out, because a declared split holds out a
             near-duplicate.
     """

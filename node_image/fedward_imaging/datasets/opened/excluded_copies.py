@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,8 @@ class Originals:
     ) -> None:
         self._folder = table
         self._channels = tuple(channels)
+        # A hash depends on the order of the channels. Jobs read them in their own order, and checks in the folder's.
+        self._orders = dict.fromkeys((self._channels, table.in_own_order(self._channels)))
         self._opted_out = opted_out
         self._set_aside = set_aside
 
@@ -62,18 +65,16 @@ class Originals:
         sound = [each for each in checked if each.image_digest]
         if not (sound and (self._opted_out or self._set_aside)):
             return set(), set()
-        # A hash depends on the order of the channels. Jobs read them in their own order, and checks in the folder's.
-        orders = {self._channels, self._folder.in_own_order(self._channels)}
         scans = set()
         aside: list[Checked[None]] = []
         total = len(self._opted_out) + len(self._set_aside)
         with phase("looking for copies of excluded cases", total) as advance, open_record(self._folder.root) as record:
             for case in self._opted_out:
-                scans |= {self._image_digest(case, order) for order in orders}
+                scans |= {self._image_digest(case, order) for order in self._orders}
                 advance()
             for case in self._set_aside:
                 own = record_in_memory(self._folder.root) if case in self._opted_out else record
-                aside += (self._read(own, case, order) for order in orders)
+                aside += (self._read(own, case, order) for order in self._orders)
                 advance()
         contents = {each.content for each in aside}
         return (
@@ -84,9 +85,9 @@ class Originals:
     def opted_out_signatures(self) -> list[bytes]:
         """Return the signatures of the readable scans whose patients have opted out."""
         signatures = []
-        for case in self._opted_out:
+        for case, order in product(self._opted_out, self._orders):
             with suppress(RefusedError):
-                signatures.append(signature_of(read_images(case, self._channels).image))
+                signatures.append(signature_of(read_images(case, order).image))
         return signatures
 
     def _read(self, record: Record, case: Case, channels: Sequence[str]) -> Checked[None]:

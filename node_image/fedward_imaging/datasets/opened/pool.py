@@ -118,7 +118,7 @@ class PooledDataset(Dataset):
         ]
 
     def copies(self, exclusion: Exclusion) -> list[str]:
-        """Return the names of the pool's cases that an exclusion reaches only because they repeat an excluded case."""
+        """Return the names of the pool's cases that an exclusion reaches only because they resemble an excluded one."""
         copies = (_pooled_names(site, dataset.copies(exclusion)) for site, dataset in self._sites.items())
         return sorted(name for names in copies for name in names if name in self.table.origins)
 
@@ -132,6 +132,12 @@ class PooledDataset(Dataset):
         for site, dataset in self._sites.items():
             with _naming(site):
                 dataset.check_channels()
+
+    def check_opt_outs(self) -> None:
+        """Refuse a pool in which a site's opt-outs are in another numbering than its cases."""
+        for site, dataset in self._sites.items():
+            with _naming(site):
+                dataset.check_opt_outs()
 
     def exclude_copies(self, checked: Sequence[Checked[Any]]) -> None:
         """Exclude the cases that repeat an excluded case of their own site."""

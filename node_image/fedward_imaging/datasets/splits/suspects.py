@@ -1,7 +1,8 @@
 """Find the cases that seem to be one patient's, although the dataset does not declare that.
 
 A drawn split keeps small groups together, so a wrong guess only makes it coarser. A large group stops the site until
-its patients are declared. Suspects remain different patients for opt-outs, counts and ε.
+its patients are declared. An opt-out holds back the whole group, but suspects remain different patients for counts and
+ε.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from fedward_protocol.findings import Code, SiteFinding, finding_about
 from fedward_protocol.plan import Data
 from fedward_protocol.splits import Split
 
-_OF_HOSPITAL = Data(dataset="checked")
+OF_HOSPITAL = Data(dataset="checked")
 """Settings without a pattern of patients, because a researcher's pattern cannot vouch for a hospital's opt-outs."""
 
 
@@ -44,7 +44,7 @@ def _holds_out_cases(table: CaseTable) -> bool:
 
 def _has_patient(case: Case, table: CaseTable) -> bool:
     # A table that only joins patients leaves a patient with one scan under the name of that scan.
-    return bool(case.table_patient) or has_declared_patient(case, table, _OF_HOSPITAL)
+    return bool(case.table_patient) or has_declared_patient(case, table, OF_HOSPITAL)
 
 
 def with_left_out_notice(notices: Sequence[SiteFinding], left_out: Sequence[str]) -> list[SiteFinding]:

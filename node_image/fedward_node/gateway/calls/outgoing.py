@@ -129,7 +129,7 @@ class Outgoing:
         Numbers of cases that must not leave the site are set to 0.
         """
         hello = egress.hello(received, self._token.min_cases)
-        self._cohorts.announce(self._token, received.validation_cases)
+        self._cohorts.announce(self._token, received)
         if self._hides_training_cases():
             hello.training_cases = 0
         if self._hides_validation_cases(hello.validation_cases):

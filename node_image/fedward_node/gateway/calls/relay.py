@@ -107,6 +107,12 @@ def check_training_size(token: JobToken, cases: int, cohorts: Cohorts) -> None:
     for size, unit in ((cases, "cases"), (patients, "patients")):
         if is_small_group(size, token.min_cases):
             raise RefusedError(Reason.TOO_FEW_CASES, f"{size} training {unit}, minCases is {token.min_cases}")
+    if cohorts.may_be_few_patients(token, cases):
+        raise RefusedError(
+            Reason.TOO_FEW_CASES,
+            f"the program's cases may be those of fewer patients than minCases, which is {token.min_cases}",
+            "if the dataset has enough patients, divide them with federation.cases() or federation.split()",
+        )
 
 
 class Plans:

@@ -6,6 +6,7 @@ A cohort outlives the trainer's pod and the job, and never leaves the site.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncIterable, Collection
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
@@ -47,7 +48,7 @@ class Cohorts:
         self.revisions = Revisions(state)
         self._remainders = Remainders(state)
         self._sizes: dict[str, dict[Split, SplitSize]] = {}
-        self._announced: dict[str, int] = {}
+        self._announced: dict[str, pb.Hello] = {}
 
     async def read(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> Cohort:
         """Return a job's cohort. If it has none yet, return the cases of the earlier jobs whose model it continues.
@@ -117,9 +118,17 @@ class Cohorts:
         size = self._size(token, Split.TRAINING)
         return size.is_cohort_whole and not size.is_cohort_corrected
 
-    def announce(self, token: JobToken, validation_cases: int) -> None:
-        """Remember the number of validation cases that a trainer has reported when it connected."""
-        self._announced[token.job.uid] = validation_cases
+    def announce(self, token: JobToken, hello: pb.Hello) -> None:
+        """Remember the numbers of cases and patients that a trainer has reported when it connected."""
+        self._announced[token.job.uid] = hello
+
+    def may_be_few_patients(self, token: JobToken, cases: int) -> bool:
+        """Return whether a script without a cohort may train on fewer than `minCases` of its dataset's patients."""
+        size, total = self._size_of_dataset(token)
+        if size is None:
+            return False
+        # A count that does not exceed the number of patients may be a count of patients.
+        return size.patients < token.min_cases or size.patients < cases < size.count_for(token.min_cases, total)
 
     def cap_counts(self, received: Report, token: JobToken, split: Split = Split.VALIDATION) -> None:
         """Lower each metric's count in a trainer's message to at most the number of cases in the split `split`.
@@ -148,6 +157,14 @@ class Cohorts:
         This is the policy's `minCases`, converted into what the trainer counts: patients, cases or slices. `received`
         is the trainer's message with scores. Its numbers of patients are trusted only up to the number in the cohort.
         """
+        of_dataset, total = self._size_of_dataset(token)
+        if of_dataset is not None:
+            if of_dataset.patients < token.min_cases:
+                return sys.maxsize
+            moments = received.summaries.moments.values() if received else ()
+            # Otherwise the script may take each slice for a patient.
+            groups_cases = any(each.patients < each.cases and each.patients <= of_dataset.patients for each in moments)
+            return token.min_cases if groups_cases else of_dataset.count_for(token.min_cases, total)
         size = self._size(token, split)
         if received is None or not (received.summaries.moments or received.summaries.histograms):
             return size.count_for(token.min_cases, self._announced_in(token, split))
@@ -192,7 +209,16 @@ class Cohorts:
             self._store.write_record(record.model_copy(update={"model": model.digest.hex()}))
 
     def _announced_in(self, token: JobToken, split: Split) -> int:
-        return self._announced.get(token.job.uid, 0) if split == Split.VALIDATION else 0
+        return self._announced.get(token.job.uid, pb.Hello()).validation_cases if split == Split.VALIDATION else 0
+
+    def _size_of_dataset(self, token: JobToken) -> tuple[SplitSize | None, int]:
+        """Return the size of the whole dataset if it stands in for a cohort, and the items that the script counts."""
+        hello = self._announced.get(token.job.uid, pb.Hello())
+        found = hello.dataset_patients
+        if not found.patients or self._size(token, Split.TRAINING).cases_by_patient is not None:
+            return None, 0
+        size = SplitSize(found.patients, False, 0, cases=found.cases, cases_by_patient=tuple(found.most_cases))
+        return size, hello.training_cases + hello.validation_cases
 
     def _size(self, token: JobToken, split: Split) -> SplitSize:
         if token.job.uid not in self._sizes:

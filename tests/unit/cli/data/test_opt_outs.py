@@ -10,6 +10,7 @@ from tests.unit.imaging.datasets import classified_sites
 from tests.unit.operator.site import inspections as operator
 
 from fedward_cli.data.split import split_dataset
+from fedward_cli.errors import InputError
 from fedward_cli.jobs.findings import with_details
 from fedward_cli.jobs.loading import load_job
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
@@ -23,8 +24,10 @@ from fedward_operator.site.policy_status import opt_outs_condition
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE
 from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
+from fedward_protocol.datasets.opt_out_forms import check_numbering
 from fedward_protocol.datasets.opt_out_matching import match_lines
 from fedward_protocol.datasets.opt_outs import read_opt_outs
+from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
 EVERYBODY = range(1, 25)
@@ -171,6 +174,42 @@ def test_nobody_leaves_for_good_by_a_line_that_can_be_read_in_two_ways(tmp_path,
     assert judged(tmp_path, text, patient, file) == expected
 
 
+HASHES = ("p3fa90c47b2e1", "p71c2d05e9a64", "p0b5e77d1c3a9")
+
+
+@pytest.mark.parametrize(
+    ("patient", "text", "foreign"),
+    [
+        ("sub-{:03}", "MRN7730412\nMRN6108855", "lines 1, 2"),
+        ("sub-{:03}", "sub-007\nMRN7730412", "line 2"),
+        ("sub-{:03}", "sub-099\n7730412;2026-03-04;2", "line 2"),
+        ("sub-{:03}", "Doe, Jane", "line 1"),
+        ("sub-{:03}", "patient\nDoe\nsub-007", "line 2"),
+        ("{:03}", "4711", "line 1"),
+        ("P{:03}", "H099", "line 1"),
+        ("77304{:02}", "S17", "line 1"),
+        ("STUDY-A-{:03}", "STUDY-B-099", "line 1"),
+        (HASHES, "ZQ-007", "line 1"),
+        ("sub-{:03}", "sub-099\nsub-1000\n99\nSUB099, letter of 4 March\nDoe, sub-098\nsub-097_ses-2", ""),
+        ("sub-{:03}", "Withdrawals as of 2026-03-04\nsub-099", ""),
+        ("sub-{:03}", "C:\\export\\IMG900.png\nscans/IMG901.png\nIMG902", ""),
+        ("sub-{:03}", "MRN7730412, absent", ""),
+        ("P{:03}_left", "P099", ""),
+        ("{}", "100", ""),
+        (HASHES, "p99aa01f3be22\np123456789012\npabcdefabcdef", ""),
+        (("Meier_Anna", "Doe_Jane", "Roe_Richard"), "Smith_John", ""),
+        (("TCGA-DU-5849", "TCGA-HT-7473", "TCGA-FG-6688"), "TCGA-CS-4941", ""),
+    ],
+)
+def test_a_line_that_fits_nobody_must_have_the_form_of_the_datasets_names(tmp_path, patient, text, foreign):
+    (tmp_path / "opt-out.txt").write_text(text)
+    names = map(patient.format, EVERYBODY) if isinstance(patient, str) else patient
+    cases = [Named([f"IMG{at}"], [name], [f"scans/IMG{at}.png"]) for at, name in enumerate(names, 200)]
+    lines = read_opt_outs(tmp_path).lines
+    with pytest.raises(RefusedError, match=f"opt-out.txt, {foreign}: ") if foreign else nullcontext():
+        check_numbering(match_lines(lines, cases), cases, lines)
+
+
 def test_a_patient_who_is_spelt_in_two_ways_is_held_back_under_both(tmp_path):
     (tmp_path / "opt-out.txt").write_text("P017")
     cases = [Named([name], [name], []) for name in ("P017", "P-17", "P018")]
@@ -249,6 +288,44 @@ def test_a_split_copies_neither_those_patients_nor_the_list(north, tmp_path):
     assert {path.name for path in copied if path.suffix == ".png"} == {f"img{number}x.png" for number in range(3, 9)}
     assert not [path for path in copied if b"0000001" in path.read_bytes() or b"0000002" in path.read_bytes()]
     assert {"OptOutUnknown", "OptOutUnclear"} <= {notice.code for notice in result.notices}
+
+
+@pytest.fixture
+def visits(tmp_path):
+    """Twelve undeclared patients with two scans each, of which one has opted out."""
+    root = tmp_path / "visits"
+    names = [f"{'ab'[patient % 2]}/P{patient:02}_{visit}.png" for patient in range(12) for visit in (1, 2)]
+    classified_sites.pictures(root, names)
+    (root / "opt-out.txt").write_text("P07_1")
+    return root
+
+
+def test_an_opt_out_holds_back_a_suspected_visit_until_the_patients_are_declared(visits, tmp_path, monkeypatch):
+    found = survey(visits, any_task=True)
+    assert (found.inspection.cases, found.notices[0].code, found.notices[0].cases) == (22, "OptOutUnclear", ("P07_2",))
+    split_dataset(visits, tmp_path / "out", sites=1)
+    assert not list((tmp_path / "out").rglob("P07*"))
+    monkeypatch.setenv(MIN_CASES_VARIABLE, "1")
+    assert opt_outs_condition([inspected(visits, "auto", tmp_path / "report")]).reason == "OptOutUnclear"
+    (visits / "dataset.json").write_text('{"oneCasePerPatient": true}')
+    assert survey(visits, any_task=True).inspection.cases == 23
+
+
+def test_a_jobs_pattern_does_not_release_a_suspected_visit(visits):
+    found = survey(visits, Data(dataset="data", patient_pattern="(.+)"), any_task=True)
+    assert found.inspection.cases == 22
+
+
+def test_opt_outs_in_another_numbering_stop_the_check_the_split_and_the_inspection(north, tmp_path, monkeypatch):
+    (north / "scans/opt-out-list.txt").write_text("MRN7730412")
+    with pytest.raises(RefusedError, match="line 1"):
+        survey(north, any_task=True)
+    with pytest.raises(InputError, match="line 1"):
+        split_dataset(north, tmp_path / "out", sites=1)
+    monkeypatch.setenv(MIN_CASES_VARIABLE, "1")
+    result = inspected(north, "auto", tmp_path / "report")
+    assert result.reason == "OptOutsUnreadable"
+    assert "7730412" not in result.model_dump_json()
 
 
 def test_plan_and_run_warn_of_the_same_lines_whether_or_not_they_read_the_scans(north):

@@ -149,11 +149,11 @@ def test_near_copies_leave_no_split_empty(tmp_path):
     assert set(splits_of(checked(write_pictures(tmp_path, twins(2)))).values()) == {"training", "validation", "test"}
 
 
-def test_a_patient_who_opts_out_has_no_signature_and_takes_nobody_along(tmp_path):
+def test_a_patient_who_opts_out_has_no_signature_and_holds_back_a_near_duplicate(tmp_path):
     (write_pictures(tmp_path, twins(4)) / "opt-out.txt").write_text("a0\n")
     found = checked(tmp_path)
-    assert [each.case.name for each in found.cases if not each.checked.signature] == ["a0"]
-    assert "b0" in splits_of(found)
+    assert [each.case.name for each in found.cases if not each.checked.signature] == ["a0", "b0"]
+    assert sorted(splits_of(found)) == ["a1", "a2", "a3", "b1", "b2", "b3"]
     assert [(each.code, each.cases) for each in found.dataset.opt_out_notices()] == [("OptOutUnclear", ("b0",))]
     (tmp_path / "opt-out.txt").write_text("a0\nb0\n")
     assert checked(tmp_path).dataset.opt_out_notices() == []

@@ -108,7 +108,7 @@ async def test_the_gateway_holds_no_name_and_no_unkeyed_hash(site, start):
 async def test_a_patient_who_opts_out_does_not_return(site, data, start):
     first = await start()
     leaving = [first["training"][0], first["test"][0]]
-    (data / "opt-out.txt").write_text("\n".join([*leaving, "Nobody"]))
+    (data / "opt-out.txt").write_text("\n".join([*leaving, "Müller99"]))
     (data / f"imagesTr/{leaving[1]}_0000.nii.gz").unlink()
     assert await start() == without(first, *leaving)
     before, after = site.audit.of("cohort")
@@ -423,6 +423,36 @@ async def test_a_count_above_the_cohorts_does_not_pass_for_more_patients(
     assert (sent["recall"].count if "recall" in sent else None) == released
     has_enough = len(cases) >= min_cases
     assert ("dice" in sent, (await hub.receive("hello")).validation_cases) == (has_enough, announced * has_enough)
+
+
+@pytest.mark.parametrize(
+    ("patients", "slices", "samples", "validated", "outcome"),
+    [
+        (2, 10, 10, 10, "refused"),
+        (6, 10, 30, 30, "refused"),  # three patients may train
+        (20, 10, 190, 10, "withheld"),  # the slices of one patient
+        (20, 10, 150, 50, "sent"),
+        (30, 1, 20, 10, "sent"),
+    ],
+)
+async def test_without_a_cohort_min_cases_counts_the_datasets_patients(
+    site, hub, make_update, patients, slices, samples, validated, outcome
+):
+    found = pb.DatasetPatients(patients=patients, cases=patients * slices, most_cases=[slices] * min(patients, 5))
+    hello = site.hello(training_cases=0, validation_cases=validated, dataset_patients=found)
+    if patients < 5:
+        assert await refusal_of(site.connect(hello, min_cases=5)) is Reason.TOO_FEW_CASES
+        return
+    (await site.connect(hello, min_cases=5)).cancel()
+    update = make_update()
+    update.header.samples = samples
+    update.header.report.metrics["dice"].CopyFrom(pb.MeanMetric(sum=1, count=validated))
+
+    reply = await site.submit(update, min_cases=5)
+
+    assert (reply.refusal.reason == Reason.TOO_FEW_CASES) == (outcome == "refused")
+    assert any("dice" in header.report.metrics for header in hub.headers) == (outcome == "sent")
+    assert not (await hub.receive("hello")).HasField("dataset_patients")
 
 
 async def test_the_slices_of_one_test_patient_do_not_pass_for_enough_patients(site, hub):

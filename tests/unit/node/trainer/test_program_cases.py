@@ -11,10 +11,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from PIL import Image
-from tests.unit.imaging.datasets.repeated_scans import picture_of, twins, write_pictures
+from tests.unit.imaging.datasets.repeated_scans import brighter, picture_of, twins, write_pictures
 from tests.unit.node.trainer.own_programs import bundle_lists, federation_at, job_at, open_bundle
 
 from fedward.client import _Alone
+from fedward.own_loader import check_own_loader
 from fedward_imaging.programs.declarations import read_declarations
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
 from fedward_protocol.datasets.cohort_names import NameQuery
@@ -415,6 +416,77 @@ def test_further_numbers_in_an_opt_out_line_hold_their_patients_back_from_a_prog
     assert used == set(NAMES) - {NAMES[0], NAMES[4]}
 
 
+def without_lists(root):
+    (root / "opt-out.txt").unlink()
+    (root / "split.json").unlink()
+    describe(root, setAside=[])
+    return root
+
+
+def script_at(root):
+    return _Alone(job_at(root, {"train.py": ""}, test_fraction=None), {"w": np.zeros(1, np.float32)}, 0, 0, 0)
+
+
+@pytest.mark.parametrize("has_case_folders", [False, True])
+@pytest.mark.parametrize(
+    ("file", "content"),
+    [
+        ("split.json", {"test": NAMES[:2]}),
+        ("split.json", {"validation": NAMES[:2]}),
+        ("dataset.json", {"setAside": NAMES[:1]}),
+    ],
+)
+def test_a_script_that_opens_its_files_stops_if_a_list_holds_cases_out(data, tmp_path, file, content, has_case_folders):
+    root = tmp_path / "plain"
+    for name, kind in itertools.product(NAMES, ("image", "mask")):
+        copy = root / (f"{name}/{kind}.png" if has_case_folders else f"{kind}s/{name}.png")
+        write_file(copy, (data / f"{kind}s/{name}.png").read_bytes())
+    assert next(iter(script_at(root))).round == 1
+    (root / file).write_text(json.dumps(content))
+    with pytest.raises(RefusedError, match=r"federation\.cases"):
+        next(iter(script_at(root)))
+
+
+def test_a_script_that_opens_its_files_runs_if_folders_show_the_split_and_their_patients_are_counted(data, tmp_path):
+    root = tmp_path / "divided"
+    for (split, names), kind in itertools.product(LISTED.items(), ("images", "masks")):
+        for name in names:
+            write_file(root / split / kind / f"{name}.png", (data / kind / f"{name}.png").read_bytes())
+    patients = {name: f"P{max(at // 2, 1)}" for at, name in enumerate(NAMES)}
+    (root / "dataset.json").write_text(json.dumps({"patients": patients}))
+    counts = check_own_loader(replace(job_at(root), min_cases=3))
+    assert counts == {"patients": 6, "cases": 14, "most_cases": [4, 2, 2]}
+
+
+@pytest.mark.parametrize("way", [*WAYS, "own loader"])
+@pytest.mark.parametrize(("line", "stops"), [("MRN7730412", True), ("P499", False), ("MRN7730412, absent", False)])
+def test_an_opt_out_in_another_numbering_stops_every_program(data, way, line, stops):
+    (without_lists(data) / "opt-out.txt").write_text(line)
+    with pytest.raises(RefusedError, match="line 1: no name in the dataset") if stops else nullcontext():
+        assert WAYS.get(way, lambda root: next(iter(script_at(root))))(data)
+
+
+def test_an_opt_out_may_be_in_the_numbering_of_the_program(data):
+    (without_lists(data) / "opt-out.txt").write_text("MRN7730400\nMRN7730499")
+    split = federation_at(data).split(files(data), [f"MRN77304{at // 2:02}" for at in range(16)])
+    assert sorted(name for names in names_in(split).values() for name in names) == NAMES[2:]
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+@pytest.mark.parametrize("way", ["cases", "paths"])
+def test_no_program_gets_the_near_duplicate_of_a_withdrawn_scan(data, cohort, way, has_begun):
+    without_lists(data)
+    for at, name in enumerate(NAMES):
+        (brighter(picture_of(0)) if at == 4 else picture_of(at)).save(data / f"images/{name}.png")
+        Image.open(data / f"masks/{name}.png").resize((128, 128), Image.NEAREST).save(data / f"masks/{name}.png")
+    if has_begun:
+        WAYS[way](data)
+        shutil.copy(cohort.found, cohort.fixed)
+    (data / "opt-out.txt").write_text("P501")
+    used = sorted(name for names in names_in(WAYS[way](data)).values() for name in names)
+    assert used == NAMES[2:4] + NAMES[6:]
+
+
 @pytest.mark.parametrize(
     ("line", "way", "stops"),
     [
@@ -427,8 +499,8 @@ def test_further_numbers_in_an_opt_out_line_hold_their_patients_back_from_a_prog
     ],
 )
 def test_a_script_that_opens_its_files_by_itself_stops_if_one_of_their_patients_has_opted_out(data, line, way, stops):
-    (data / "opt-out.txt").write_text(line)
-    federation = _Alone(job_at(data, {"train.py": ""}, test_fraction=None), {"w": np.zeros(1, np.float32)}, 0, 0, 0)
+    (without_lists(data) / "opt-out.txt").write_text(line)
+    federation = script_at(data)
     if way == "cases":
         federation.cases()
     if way == "paths":
@@ -437,10 +509,13 @@ def test_a_script_that_opens_its_files_by_itself_stops_if_one_of_their_patients_
         assert next(iter(federation)).round == 1
 
 
-def test_an_unknown_format_stops_the_site_only_if_a_table_names_the_patient(tmp_path):
+def test_an_unknown_format_stops_the_site_only_if_the_line_may_mean_one_of_its_patients(tmp_path):
     cases = [tmp_path / f"{name}.h5" for name in NAMES]
-    (tmp_path / "opt-out.txt").write_text("P501")
+    (tmp_path / "opt-out.txt").write_text("scan099")
     assert federation_at(tmp_path).split(cases, NAMES).training
+    (tmp_path / "opt-out.txt").write_text("P501")
+    with pytest.raises(RefusedError, match="no name in the dataset has this form"):
+        federation_at(tmp_path).split(cases, NAMES)
     (tmp_path / "index.csv").write_text("file,patient\nscan100.h5,P501")
     with pytest.raises(RefusedError, match="cannot be enforced"):
         federation_at(tmp_path).split(cases, NAMES)

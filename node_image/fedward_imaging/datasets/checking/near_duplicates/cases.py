@@ -91,7 +91,8 @@ def resembling(
 
     def search() -> list[int]:
         # All scans take part, because a copy is told from a stranger by how alike the dataset's scans usually are.
-        pairs = find_near_copies([*signatures, *originals], [*owners, *[""] * len(originals)])
+        wanted = range(len(signatures), len(signatures) + len(originals))
+        pairs = find_near_copies([*signatures, *originals], [*owners, *[""] * len(originals)], wanted)
         groups = groups_of((pair.first, pair.second) for pair in pairs)
         return sorted(at for group in groups if max(group) >= len(signatures) for at in group if at < len(signatures))
 
