@@ -41,8 +41,10 @@ def main():
         nn.Linear(16, len(CLASSES)),
     )
     federation = fedward.connect(model)
-    training = Slices(federation.data, False)
-    validation = DataLoader(Slices(federation.data, True), batch_size=4)
+    files = sorted(federation.data.glob("*/*.png"))
+    split = federation.split(files, patients=[file.stem for file in files])
+    training = Slices(split.training)
+    validation = DataLoader(Slices(split.validation), batch_size=4)
     private, optimizer, loader = PrivacyEngine().make_private(
         module=model,
         optimizer=torch.optim.AdamW(model.parameters(), lr=1e-2),

@@ -1,9 +1,7 @@
-# Classify 2D slices: a plain PyTorch script with five lines for Fedward.
+# Classify 2D slices: a plain PyTorch script with a few lines for Fedward.
 #
 #   python examples/made_up_data.py slices data/slices
 #   fedward run examples/classification/train.py --site north=data/slices/north --site south=data/slices/south
-
-from pathlib import Path
 
 import numpy as np
 import torch
@@ -17,9 +15,8 @@ CLASSES = ("healthy", "lesion")
 
 
 class Slices(Dataset):
-    def __init__(self, folder, validation):
-        files = sorted(Path(folder).glob("*/*.png"))
-        self.files = [each for number, each in enumerate(files) if (number % 4 == 0) == validation]
+    def __init__(self, files):
+        self.files = files
 
     def __len__(self):
         return len(self.files)
@@ -58,9 +55,11 @@ def main():
         nn.Linear(16, len(CLASSES)),
     )
     federation = fedward.connect(model)
-    data = federation.data
-    training = DataLoader(Slices(data, False), batch_size=4, shuffle=True, num_workers=2, persistent_workers=True)
-    validation = DataLoader(Slices(data, True), batch_size=4, num_workers=2, persistent_workers=True)
+    files = sorted(federation.data.glob("*/*.png"))
+    split = federation.split(files, patients=[file.stem for file in files])
+    training_files, validation_files = split.training, split.validation
+    training = DataLoader(Slices(training_files), batch_size=4, shuffle=True, num_workers=2, persistent_workers=True)
+    validation = DataLoader(Slices(validation_files), batch_size=4, num_workers=2, persistent_workers=True)
     optimizer = torch.optim.AdamW(model.parameters(), lr=1e-2)
     for task in federation:
         task.load(model)

@@ -66,6 +66,9 @@ def evaluate(trainer, steps):
 def main():
     federation = fedward.connect(build_network())
     trainer = build_trainer(federation.data, fedward.job().state / "nnunet")
+    training, validation = trainer.do_split()
+    federation.training_cases = len(training)
+    federation.validation_cases = len(validation)
     for task in federation:
         task.load(trainer.network)
         dice = evaluate(trainer, steps=max(1, task.steps // 5))
@@ -77,7 +80,7 @@ def main():
                 break
             loss = trainer.train_step(next(trainer.dataloader_train))["loss"]
             task.progress((step + 1) / task.steps, loss=float(loss))
-        task.submit(trainer.network, samples=trainer.dataset_json["numTraining"], metrics={"dice": dice})
+        task.submit(trainer.network, samples=len(training), metrics={"dice": dice})
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ RATE = 0.1
 # The hub averages the sites' control variates like any other tensor. Each site also keeps its own.
 model = {name: np.zeros(1, np.float32) for name in ("fedavg", "scaffold", "control", "own_control")}
 federation = fedward.connect(model)
+federation.validation_cases = 10  # made up, like the losses; a real program counts the cases behind its metrics
 curvature, optimum = (1, 0) if federation.site == "north" else (4, 1)
 
 

@@ -155,7 +155,8 @@ class Federation:
         data: the folder of this site's dataset, read-only.
         training_cases: shown at the hub; 0 if unknown. Without secure aggregation, `submit` refuses a larger number of
             samples. The hub receives this and the next three when the iteration begins, which marks the site as ready.
-        validation_cases: weight of this site's metrics; with 0 each site counts the same.
+        validation_cases: the number of cases behind this site's metrics, which is their weight. Without it, a hospital
+            stops a program that submits plain numbers as metrics.
         skipped_cases: cases left out because they could not be read.
         set_aside_cases: cases that a person at the hospital has left out.
         traits: codes that qualify this site's scores in the report: `PatientsUndeclared` and `SlicesUndrawn`.

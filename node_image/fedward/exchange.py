@@ -45,6 +45,10 @@ UNCHANGED = "unchanged-"
 UNCHANGED_REMEDY = "train whenever task.trains is true, after task.load(), and submit that same model"
 NOT_FINITE = "metrics-not-finite"
 """The name of a file in the state folder that lists the metrics which were not finite in the latest validation."""
+UNCOUNTED = "metrics-uncounted"
+"""The name of a file in the state folder with the remedy for metrics whose number of cases is unknown."""
+TOO_FEW_CASES = "metrics-of-too-few-cases"
+"""The name of a file in the state folder that exists if `minCases` has withheld every metric of a validation."""
 
 _SHA256 = re.compile("[0-9a-f]{64}")
 

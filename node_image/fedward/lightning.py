@@ -70,7 +70,7 @@ def fit(
     if isinstance(train_dataloaders, package.LightningDataModule):
         train_dataloaders, datamodule = None, train_dataloaders
     if evaluate is None:
-        evaluate = Scorer(package, trainer, unwrapped(model), val_dataloaders, datamodule, test)
+        evaluate = Scorer(federation, package, trainer, unwrapped(model), val_dataloaders, datamodule, test)
     else:
         evaluate = partial(_evaluate_on_device, trainer, model, evaluate)
     rounds = Rounds(federation, model, evaluate)

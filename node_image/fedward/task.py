@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any, Protocol, TypeAlias
 
 from fedward.checkpoints import Checkpoints
-from fedward.exchange import Exchange
+from fedward.exchange import NOT_FINITE, TOO_FEW_CASES, UNCOUNTED, Exchange
 from fedward.job_file import Job
 from fedward.models import Arrays, Model, unwrapped
 from fedward.scores import Scores
 from fedward.splits import is_external
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import MOST_METRICS, Plan, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -34,6 +35,7 @@ class _Connection(Protocol):
     _job: Job
     _socket: socket.socket
     _is_main: bool
+    _has_listed_cases: bool
     _model: Model
     _buffers: Arrays
     _announced_cases: int
@@ -210,7 +212,8 @@ class Task:
         Raises:
             RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1 or above
                 `federation.training_cases`, `evaluation.metric` is not among the metrics, the task was submitted
-                before, or the program has left out `load` or the job's `proximal_term`.
+                before, the program has left out `load` or the job's `proximal_term`, or the hospital would withhold
+                the metrics because their number of cases is unknown.
         """
         if self._is_answered:
             detail = f"the program called task.submit() twice in round {self.round}; call it once, with all results"
@@ -335,6 +338,8 @@ class Task:
         if isinstance(metrics, Scores):
             max_count = max(cases, len(metrics.single.cases))
 
+        self._check_counted(metrics, cases)
+
         means = {}
         not_finite = []
         for name, value in metrics.items():
@@ -361,8 +366,31 @@ class Task:
                 not_finite.append(metric_name(name))
         if metrics and not self.tests and self._job.plan["model"].get("script"):
             self._exchange.note_not_finite(not_finite)
+            self._note_too_few_cases(means)
         self.check_metrics(metrics)
         return means
+
+    def _note_too_few_cases(self, means: Mapping[str, tuple[float, int]]) -> None:
+        if means and all(is_small_group(count, self._job.min_cases) for _, count in means.values()):
+            (self._job.state / TOO_FEW_CASES).touch()
+
+    def _check_counted(self, metrics: Mapping[str, Metric], cases: int) -> None:
+        """Refuse or warn of metrics without a number of cases, which a gateway takes for those of a single case."""
+        names = [name for name, value in metrics.items() if not isinstance(value, tuple)]
+        federation = self._federation
+        is_counted = cases or federation._has_listed_cases or (self.tests and federation.test_cases is not None)
+        if is_counted or not names:
+            return
+        split = "test" if self.tests else "validation"
+        remedy = f"before the loop over the tasks, write: federation.{split}_cases = len({split}_set)"
+        cause = f"the program does not say how many cases its metric {names[0]} covers"
+        # A job that has begun to score keeps its training, because a repaired program would be another job.
+        has_scored = (self._job.state / NOT_FINITE).exists()
+        if is_small_group(1, self._job.min_cases) and not has_scored:
+            detail = f"{cause}, so the hospital's minCases would withhold it; {remedy}"
+            raise RefusedError(Reason.BAD_METRICS, detail)
+        (self._job.state / UNCOUNTED).write_text(remedy, encoding="utf-8")
+        warnings.warn(f"{cause}, so a hospital would stop it; {remedy}", stacklevel=4)
 
 
 def _gpu_uuid() -> str | None:

@@ -7,7 +7,7 @@ import json
 import math
 import re
 import shutil
-from collections.abc import Iterator, Sized
+from collections.abc import Iterator, Mapping, Sized
 from contextlib import contextmanager
 from numbers import Real
 from pathlib import Path
@@ -19,10 +19,11 @@ from fedward.client import Federation
 from fedward.frameworks import checks
 from fedward.frameworks.notes import note
 from fedward.frameworks.overrides import replaced
-from fedward.frameworks.rounds import Evaluate, Rounds, lacks_cases
+from fedward.frameworks.rounds import Evaluate, Rounds, lacks_cases, with_count
 from fedward.frameworks.schedules import Snapshot, check_length, follows_metric
 from fedward.job_file import job
 from fedward.length import JobLength, job_length
+from fedward.task import Metric
 
 __all__ = ["train"]
 
@@ -60,9 +61,11 @@ def train(federation: Federation, trainer: Any, *, test: Any = None, evaluate: E
     _check_trainer(trainer)
     _override_choices(package, trainer, federation)
 
-    def score(tests: bool) -> dict[str, float]:
+    def score(tests: bool) -> Mapping[str, Metric]:
         dataset = test if tests else trainer.eval_dataset
-        return {} if dataset is None else _score(trainer, test if tests else None)
+        if dataset is None:
+            return {}
+        return with_count(federation, _score(trainer, test if tests else None), _count_cases(dataset), tests=tests)
 
     rounds = Rounds(federation, trainer.model, evaluate or score)
     training = _Training(package, trainer, rounds)
@@ -104,6 +107,13 @@ def _override_choices(package: Any, trainer: Any, federation: Federation) -> Non
     if lacks_cases(federation, tests=False):  # the Trainer would miss its `metric_for_best_model`
         args.eval_strategy = package.IntervalStrategy.NO
         args.eval_on_start = False
+
+
+def _count_cases(dataset: Any) -> int:
+    """Return the length of a dataset, or of the smallest of several named ones; 0 if it is unknown."""
+    if isinstance(dataset, dict):
+        return min(map(_count_cases, dataset.values()), default=0)
+    return len(dataset) if isinstance(dataset, Sized) else 0
 
 
 def _score(trainer: Any, dataset: Any) -> dict[str, float]:

@@ -103,7 +103,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.TOO_LARGE: "the update is too large for this model",
     Reason.MALFORMED: "the message or file cannot be read",
     Reason.BAD_SAMPLE_COUNT: "the sample count is zero or above what the site announced",
-    Reason.BAD_METRICS: "the metrics are missing, too many, badly named or not finite",
+    Reason.BAD_METRICS: "the metrics are missing, too many, badly named, not finite, or without a number of cases",
     Reason.STORAGE_FULL: "no space left on the disk; free space to continue",
     Reason.FILTER_FAILED: "a privacy filter failed, so nothing was sent",
     Reason.BUDGET_SPENT: "the dataset's privacy budget is spent, or too little of it is left for this job",

@@ -62,6 +62,18 @@ async def test_one_site_equals_plain_training_and_reports_the_global_models_metr
 
 @pytest.mark.extended
 @both
+async def test_the_validation_cases_are_counted_for_a_script_that_does_not_state_them(tmp_path, framework):
+    site = Site(tmp_path, framework, counts_only_training=True)
+    site.write_first_model()
+
+    async with site.running(data={"dataset": "rows", "format": "files"}):
+        result = await site.evaluate(0)
+
+    assert result.metrics["loss"] == pytest.approx((5 * site.loss(0, "validation"), 5), 1e-5)
+
+
+@pytest.mark.extended
+@both
 async def test_a_program_that_is_killed_in_every_round_still_equals_plain_training(tmp_path, framework):
     site = Site(tmp_path, framework, weights_at_start=True)
     site.train_plainly()  # without that hook, whose values the global model replaces at every start

@@ -371,7 +371,7 @@ def test_a_masked_run_gives_the_plain_mean_and_names_a_metric_that_is_nan_everyw
     result = federate(tmp_path, overrides=settings, program=tmp_path / "train.py")
     mean = read_tensors(tmp_path / "out/run/aggregator/models/00001.safetensors")["w"]
     np.testing.assert_allclose(mean, 1000 * 10 / 11, rtol=1e-6)
-    (finding,) = [each for each in result.findings if each.code == "BadMetrics"]
+    (finding,) = [each for each in result.findings if each.code == "BadMetrics" and each.remedy]
     assert "auc" in finding.message
     assert "fedward.classification()" in finding.remedy
 

@@ -141,11 +141,7 @@ def result_of(
         detail = (
             f"no site reported {plan.evaluation.metric} (evaluation.metric), so validation did not select the model"
         )
-        remedy = ""
-        if plan.model.script:
-            detail += ". It may have been NaN at every site"
-            remedy = unchanged.NAN_REMEDY
-        unmeasured.append(Problem.of(Finding(code=Reason.BAD_METRICS, message=detail, remedy=remedy)))
+        unmeasured.append(Problem.of(Finding(code=Reason.BAD_METRICS, message=detail)))
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
         unmeasured.append(_UNSCORED)
     if ending.state == "Completed" and evaluations:

@@ -18,7 +18,7 @@ _LEFT_BEHIND = "ModuleLeftBehind"
 _SHARED = "FilesShared"
 _REPEATED = "WeightsRepeated"
 _SHOWN_ROUNDS = 5
-NAN_REMEDY = (
+_NAN_REMEDY = (
     "an AUC is NaN at each site that lacks a class, so submit fedward.classification(), which pools all sites' cases; "
     "with Lightning or Transformers, return it from evaluate="
 )
@@ -74,7 +74,8 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
     states = {site: folder.program(site) for site in sites}
-    yield from _of_metrics(folder, [state / exchange.NOT_FINITE for state in states.values()])
+    yield from _of_metrics([state / exchange.NOT_FINITE for state in states.values()])
+    yield from _of_counts(states)
     for site, state in states.items():
         if rounds := [number for number in changed if (state / f"{exchange.UNCHANGED}{number}").exists()]:
             yield _problem(rounds, exchange.UNCHANGED_REMEDY, site)
@@ -88,16 +89,30 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
         yield from _of_working_folder(state, site)
 
 
-def _of_metrics(folder: Folder, files: Iterable[Path]) -> Iterator[Problem]:
+def _of_metrics(files: Iterable[Path]) -> Iterator[Problem]:
     """Yield a warning about the metrics that all validating sites list in their `files` as not finite."""
     by_site = [set(file.read_text(encoding="utf-8").split()) for file in files if file.exists()]
     if not by_site:
         return
     names = set.intersection(*by_site)
-    names.discard(folder.read_plan().evaluation.metric)  # the hub reports that one, also on a cluster
     if names:
         statement = f"the program's {listed(sorted(names))} was NaN or infinite at every site, and is left out"
-        yield Problem.of(Finding(code=Reason.BAD_METRICS, message=statement, remedy=NAN_REMEDY))
+        yield Problem.of(Finding(code=Reason.BAD_METRICS, message=statement, remedy=_NAN_REMEDY))
+
+
+def _of_counts(states: Mapping[str, Path]) -> Iterator[Problem]:
+    """Yield a warning if a program's metrics have no number of cases, or else if that is too small at every site."""
+    from fedward.exchange import TOO_FEW_CASES, UNCOUNTED
+
+    uncounted = [state / UNCOUNTED for state in states.values() if (state / UNCOUNTED).exists()]
+    if uncounted:
+        statement = "a hospital would stop this program, because it does not say how many cases its metrics cover"
+        remedy = uncounted[0].read_text(encoding="utf-8")
+        yield Problem.of(Finding(code=Reason.BAD_METRICS, message=statement, remedy=remedy))
+    elif states and all((state / TOO_FEW_CASES).exists() for state in states.values()):
+        statement = "every site has withheld its validation scores, because they cover fewer cases than its minCases"
+        remedy = "validate on more patients; with cases() or split(), raise data.validationFraction"
+        yield Problem.of(Finding(code=Reason.BAD_METRICS, message=statement, remedy=remedy))
 
 
 def _of_working_folder(state: Path, site: str) -> Iterator[Problem]:

@@ -6,23 +6,27 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sized
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from torch.utils.data import DataLoader, DistributedSampler
 
+from fedward.client import Federation
 from fedward.frameworks.checks import refuse
 from fedward.frameworks.notes import note
 from fedward.frameworks.overrides import do_nothing, replaced
+from fedward.frameworks.rounds import with_count
 from fedward.frameworks.schedules import Snapshot
 from fedward.models import arrays_of, load_into
+from fedward.task import Metric
 
 
 class Scorer:
     """Runs `validation_step` on all validation or test cases, without the script's callbacks.
 
     Args:
+        federation: the result of `connect`.
         package: `lightning.pytorch` or `pytorch_lightning`.
         trainer: the script's Trainer.
         model: its LightningModule.
@@ -31,7 +35,18 @@ class Scorer:
         test: the loader of the test cases, a function that returns it, or the owner of a `test_dataloader`.
     """
 
-    def __init__(self, package: Any, trainer: Any, model: Any, validation: Any, datamodule: Any, test: Any) -> None:
+    def __init__(
+        self,
+        federation: Federation,
+        package: Any,
+        trainer: Any,
+        model: Any,
+        validation: Any,
+        datamodule: Any,
+        test: Any,
+    ) -> None:
+        self._federation = federation
+        self._cases = 0
         self._package = package
         self._trainer = trainer
         self._model = model
@@ -50,7 +65,7 @@ class Scorer:
         if test is not None and not self._has_step:
             refuse("the test cases are scored by validation_step, which the model lacks; add it, or pass evaluate=")
 
-    def __call__(self, tests: bool) -> dict[str, float]:
+    def __call__(self, tests: bool) -> Mapping[str, Metric]:
         """Return what `validation_step` and the module's hooks log for an epoch."""
         has_loader = self._validation is not None or any(self._overrides(o, "val_dataloader") for o in self._owners)
         if not tests and not (self._has_step and has_loader):
@@ -67,7 +82,8 @@ class Scorer:
             stack.enter_context(replaced(trainer.validate_loop, verbose=False, inference_mode=False))
             stack.enter_context(self._loading_all_cases(tests))
             results = self._during_fit() if trainer.training else self._outside_fit(tests)
-        return {name: float(value) for result in results for name, value in result.items()}
+        means = {name: float(value) for result in results for name, value in result.items()}
+        return with_count(self._federation, means, self._cases, tests=tests)
 
     def _during_fit(self) -> Any:
         trainer = self._trainer
@@ -130,6 +146,8 @@ class Scorer:
                     setup_data()
                 if math.inf in loop.max_batches and trainer.limit_val_batches:
                     setup_data()  # only the script's limit may end a loader without a length
+            # A metric may come from any of several loaders.
+            self._cases = min(map(_count_cases, loop._combined_loader.flattened), default=0)
             for loader in loop._combined_loader.flattened:
                 if isinstance(loader, DataLoader):
                     _check_complete(loader)
@@ -140,6 +158,14 @@ class Scorer:
 
     def _overrides(self, owner: Any, hook: str) -> bool:
         return bool(self._package.utilities.model_helpers.is_overridden(hook, owner))
+
+
+def _count_cases(loader: Any) -> int:
+    """Return the number of cases that a loader yields; 0 if it is unknown."""
+    if not isinstance(loader, DataLoader):
+        return 0
+    sampler = getattr(loader.batch_sampler, "sampler", loader.sampler)
+    return next((len(cases) for cases in (sampler, loader.dataset) if isinstance(cases, Sized)), 0)
 
 
 def _check_complete(loader: DataLoader[Any]) -> None:

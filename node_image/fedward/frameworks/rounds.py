@@ -65,6 +65,14 @@ def lacks_cases(federation: Federation, *, tests: bool) -> bool:
     return not (federation.test_cases if tests else federation.validation_cases)
 
 
+def with_count(federation: Federation, means: Mapping[str, float], cases: int, *, tests: bool) -> Mapping[str, Metric]:
+    """Give a Trainer's metrics the number of `cases` that it has scored, unless the script has stated that number."""
+    stated = federation.test_cases if tests and federation.test_cases is not None else federation.validation_cases
+    if stated or not cases:
+        return means
+    return {name: (mean * cases, cases) for name, mean in means.items()}
+
+
 class Rounds:
     """A site's tasks, as one training sees them.
 

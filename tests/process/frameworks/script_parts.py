@@ -47,6 +47,9 @@ def set_in_start_hook(model):
 def connect(model):
     federation = fedward.connect(model, training_cases=len(rows("training")), validation_cases=len(rows("validation")))
     federation.test_cases = len(rows("test"))
+    if OPTIONS.get("counts_only_training"):
+        federation.validation_cases = 0
+        federation.test_cases = None
     return federation
 
 

@@ -2,12 +2,14 @@
 
 import re
 from contextlib import nullcontext
+from dataclasses import replace
 
 import numpy as np
 import pytest
 from safetensors.numpy import load_file, save_file
 
 import fedward
+from fedward.job_state import VARIABLE
 from fedward.submissions import Submissions
 from fedward_protocol.reasons import RefusedError
 
@@ -237,3 +239,44 @@ def test_the_further_processes_of_a_program_may_get_the_random_buffers_of_the_fi
     model.queue.normal_()  # as DistributedDataParallel does by a broadcast
     task.load(model)
     assert model.queue.equal(drawn)
+
+
+@pytest.fixture
+def at_hospital(monkeypatch):
+    """Give the job the `minCases` of a default policy."""
+    current = replace(fedward.job(), min_cases=5)
+    current.plan["model"]["script"] = {"files": {"train.py": ""}}
+    monkeypatch.setenv(VARIABLE, str(current.state / "job.json"))
+    current.write(current.state / "job.json")
+    fedward.job.cache_clear()
+
+
+def submit_metrics(metrics, **counts):
+    model = {"w": np.zeros(1, "f4")}
+    task = next(iter(fedward.connect(model, **counts)))
+    task.load(model)
+    task.submit({"w": model["w"] + 1}, 12, metrics)
+
+
+def test_a_hospital_stops_a_metric_without_a_count_and_shows_the_line_to_write(at_hospital):
+    with pytest.raises(RefusedError, match=r"federation\.validation_cases = ") as refused:
+        submit_metrics({"dice": 0.5})
+    assert refused.value.reason == "BadMetrics"
+
+
+@pytest.mark.parametrize(("metric", "counts"), [(0.5, {"validation_cases": 6}), ((3.0, 6), {})])
+def test_a_hospital_accepts_a_counted_metric(at_hospital, capsys, metric, counts):
+    submit_metrics({"dice": metric}, **counts)
+    assert "dice 0.5" in capsys.readouterr().err
+
+
+def test_a_job_that_has_scored_before_is_only_warned(at_hospital):
+    submit_metrics({"dice": (3.0, 6)})
+    with pytest.warns(UserWarning, match="validation_cases"):
+        submit_metrics({"dice": 0.5})
+
+
+def test_a_run_without_a_policy_goes_on_but_warns(capsys):
+    with pytest.warns(UserWarning, match="a hospital would stop"):
+        submit_metrics({"dice": 0.5})
+    assert "dice 0.5" in capsys.readouterr().err
