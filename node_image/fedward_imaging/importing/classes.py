@@ -223,16 +223,23 @@ class HospitalTable:
             # Every release has kept the study and its date.
             needs_header = selection.suspected[column] not in (Aspect.DATE, Aspect.VISIT)
             for line in lines:
-                if not needs_header or all(subjects[scan].header for scan in selection.scans[line]):
+                scans = selection.scans[line]
+                if needs_header and not all(subjects[scan].header for scan in scans):
+                    message = f'an earlier release kept no "{name}" of a row\'s scans; add their files to the source'
+                elif line in selection.unshown_sides[column] and len(scans) > 1:
+                    message = (
+                        f'a row is about one side in "{name}", which the DICOM files of its scans do not show; give '
+                        "each scan's Series Instance UID, or remove the column if a row describes all of them"
+                    )
+                else:
                     message = (
                         f'a row labels all scans of its patient or study, because its "{name}" is blank, or the DICOM '
                         f"files do not show it; if that is wrong, correct the table, or the classes in {TABLE}"
                     )
                     report.notes.add(f"{self.path} line {line}", message)
-                else:
-                    message = f'an earlier release kept no "{name}" of a row\'s scans; add their files to the source'
-                    report.problems.add(f"{self.path} line {line}", message)
-                    selection.scans[line] = frozenset()
+                    continue
+                report.problems.add(f"{self.path} line {line}", message)
+                selection.scans[line] = frozenset()
         return selection
 
     def _for_scan(self, entry: _Entry, scan: int, selection: RowSelection) -> _Entry:

@@ -5,7 +5,8 @@ a side, a view, a date, a visit, a series, an image or a slice, or if dataset.js
 itself if its heading names a side, a view or a visit, as glaucoma_left does.
 
 Any other column whose cells would select is refused until it is declared, because they may fit by chance. If the scans
-do not show what a column selects by, its rows describe all scans, and the caller must say so.
+do not show what a column selects by, its rows describe all scans, and the caller must say so. A row for one side
+must not, so the caller refuses the `unshown_sides`.
 """
 
 from __future__ import annotations
@@ -176,7 +177,10 @@ def _changes_classes(match: Match, column: Column, selection: RowSelection) -> b
 def _apply(match: Match, column: Column, selection: RowSelection) -> None:
     selection.suspected[column.position] = match.aspect
     if not _is_usually_shown(match, column):
-        selection.doubts[column.position] |= _blind_lines(match, column)
+        blind = _blind_lines(match, column)
+        selection.doubts[column.position] |= blind
+        if match.aspect is Aspect.SIDE:
+            selection.unshown_sides[column.position] |= blind
     for group in () if column.is_declared else match.varied:
         blank = {row.line for row in group.rows_with_class if row.line not in column.cells}
         selection.doubts[column.position] |= blank.difference(column.unrestricted)
@@ -206,3 +210,5 @@ def _doubt(column: Column, aspect: Aspect, selection: RowSelection, *, has_selec
         lines = {line for line in lines if len(selection.scans[line]) > 1}
     selection.doubts[column.position] |= lines
     selection.suspected[column.position] = aspect
+    if aspect is Aspect.SIDE:
+        selection.unshown_sides[column.position] |= lines.intersection(column.cells)

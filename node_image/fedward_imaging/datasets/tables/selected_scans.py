@@ -41,6 +41,8 @@ class RowSelection:
         other_scans: for the column of a target such as glaucoma_left or dx_v1, the scans that it is not about.
         named: the rows with their scans before the selection.
         suspected: for each column in `doubts`, what it seems to select by.
+        unshown_sides: for each column in `doubts`, those of its lines that are about one side, which the scans do not
+            show.
     """
 
     scans: dict[int, frozenset[int]]
@@ -49,6 +51,7 @@ class RowSelection:
     other_scans: dict[int, frozenset[int]] = field(default_factory=dict)
     named: Sequence[NamedRow] = ()
     suspected: dict[int, Aspect] = field(default_factory=dict)
+    unshown_sides: dict[int, set[int]] = field(default_factory=lambda: defaultdict(set))
 
     @property
     def unselected(self) -> frozenset[int]:
@@ -83,6 +86,15 @@ class UndeclaredSelectionError(UnclearSelectionError):
                 f"if a row describes only those scans, add {declaration([heading], selects=True)} to dataset.json; if "
                 f"it describes all, add {declaration([heading], selects=False)}"
             )
+
+
+def refuse_unshown_sides(table: Table, selection: RowSelection) -> None:
+    """Refuse a table whose row for one side would label several scans, of which some may show the other side."""
+    for column, lines in selection.unshown_sides.items():
+        if unclear := sorted(line for line in lines if len(selection.scans[line]) > 1):
+            detail = f"is about one side in line {unclear[0]}, but does not fit the paths of that row's scans"
+            remedy = "write sides as left or right, both in the table and in the paths, as in P01_left.png"
+            raise UnclearSelectionError(table, [column], detail, remedy)
 
 
 def differing_columns(

@@ -36,7 +36,7 @@ from fedward_imaging.datasets.tables.label_table import (
 )
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.rows import Authority, Rows, TablePatients
-from fedward_imaging.datasets.tables.selected_scans import RowSelection, quoted
+from fedward_imaging.datasets.tables.selected_scans import RowSelection, quoted, refuse_unshown_sides
 from fedward_imaging.datasets.tables.table_search import declared_name, table_split
 from fedward_imaging.datasets.tables.unused_columns import (
     selection_notices,
@@ -165,6 +165,7 @@ def read_rows(
     for table, layout in zip(tables, layouts, strict=True):
         split = None if is_plain else table_split(index.root, table.path)
         joined = join_rows(table, layout, index, description, split)
+        refuse_unshown_sides(table, joined.selection)
         if wanted and len(tables) > 1 and layout.split is None:
             joined = _in_split(joined, cohort_split(split, [*folders_of(index.root, table.path), table.path.stem]))
         parts.append(joined)

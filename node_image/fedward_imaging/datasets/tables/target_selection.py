@@ -83,6 +83,8 @@ def narrow_target(table: Table, target: Column, selection: RowSelection) -> None
             if len(scans) > 1 and not doubted.isdisjoint(scans) and columns.class_in(row.cells[position]):
                 selection.doubts[position].add(row.line)
                 selection.suspected[position] = aspect
+                if aspect is Aspect.SIDE and scans <= unknown:
+                    selection.unshown_sides[position].add(row.line)
 
 
 def has_scope(table: Table, target: Column) -> bool:

@@ -91,16 +91,14 @@ def test_a_folder_gives_the_side_that_the_header_lacks(join, classes, source):
     assert classes() == "--aa"
 
 
-def test_a_side_that_no_scan_shows_is_reported(join, classes, source):
+@pytest.mark.parametrize(
+    ("target", "table"),
+    [("dx", ["side,dx", "L,a"]), ("dx", ["side,dx", "L,a", "R,b"]), ("dx_left", ["dx_left,dx_right", "a,b"])],
+)
+def test_a_side_that_no_scan_shows_labels_nothing(join, classes, source, target, table):
     mammograms(source, ImageLaterality=None)
-    assert 'its "side" is blank, or the DICOM files do not show it' in join("side,dx", "L,a")
-    printed = join("side,dx", "L,a", "R,b", code=1)
-    assert ('also differ in "side"' in printed, "keep one" in printed, classes()) == (True, False, "----")
-
-
-def test_a_targets_side_that_no_scan_shows_is_reported(join, source):
-    mammograms(source, ImageLaterality=None)
-    assert "the DICOM files do not show it" in join("dx_left,dx_right", "a,b", target="dx_left")
+    assert "is about one side" in join(*table, target=target, code=1)
+    assert classes(target) == "----"
 
 
 def test_the_number_of_a_series_folder_is_no_visit(join, classes, source):

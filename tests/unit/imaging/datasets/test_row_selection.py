@@ -122,14 +122,9 @@ def test_other_rows_label_all_scans_of_their_patient(tmp_path, name):
 @pytest.mark.parametrize(
     ("files", "header", "cell"),
     [
-        (("{}_a", "{}_b"), "eye", "left"),
-        (("{}_L1", "{}_L2"), "side", "R"),
         (("{}_slice1", "{}_slice2"), "visit", "1"),
         (DATED, "date", "2019-12-24"),
-        (EYES, "study_eye", "1"),
-        (EYES, "is_right_eye", "0"),
         (("{}_slice1", "{}_slice2"), "first_slice", "2"),
-        (NUMBERED, "Lokalisation", "OD"),
     ],
 )
 def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_path, files, header, cell):
@@ -138,6 +133,28 @@ def test_a_column_that_cannot_select_gets_a_warning_until_it_is_declared(tmp_pat
     assert warnings(tmp_path) == [("CellsUnclear", f'"selectingColumns": {{"{header}": false}}')]
     declare(tmp_path, selectingColumns={header: False})
     assert (read(tmp_path, files), warnings(tmp_path)) == ("a" * len(files), [])
+
+
+@pytest.mark.parametrize(
+    ("files", "header", "row", "target"),
+    [
+        (("{}_a", "{}_b"), "eye", "left,a", "dx"),
+        (("{}_L1", "{}_L2"), "side", "R,a", "dx"),
+        (EYES, "study_eye", "1,a", "dx"),
+        (EYES, "is_right_eye", "0,a", "dx"),
+        (NUMBERED, "Lokalisation", "OD,a", "dx"),
+        (NUMBERED, "dx_left,dx_right", "a,b,c", "dx_left"),
+    ],
+)
+def test_a_side_that_the_scans_do_not_show_stops_until_it_is_declared(tmp_path, files, header, row, target):
+    study(tmp_path, files, header, row)
+    column = header.split(",")[0]
+    for targets in ({target: ()}, None):
+        with pytest.raises(RefusedError) as refused:
+            find_classified(tmp_path, targets)
+        assert json.dumps({column: False}) in explain(refused.value)
+    declare(tmp_path, selectingColumns={column: False})
+    assert (read(tmp_path, files, target=target), warnings(tmp_path, target)) == ("aa", [])
 
 
 @pytest.mark.parametrize(
@@ -296,7 +313,6 @@ def test_a_target_of_one_visit_or_view_labels_no_other_scan(tmp_path, files, hea
 @pytest.mark.parametrize(
     ("files", "header", "expected"),
     [
-        (NUMBERED, "dx_left,dx_right", "aa"),
         ((*EYES, "{}_overview"), "dx_left,dx_right", "a-a"),
         (NUMBERED, "dx_v1,dx_v2", "aa"),
         (DATED, "dx_baseline,dx_m12", "aa"),
