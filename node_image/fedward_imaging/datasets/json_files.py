@@ -7,7 +7,7 @@ from typing import Any
 
 from fedward_protocol.datasets.unopened import UnopenedError, open_declaration
 from fedward_protocol.parsing.json_text import JsonError, parse_json
-from fedward_protocol.parsing.text import NotTextError, decode_text
+from fedward_protocol.parsing.text import SAVE_AS_UTF8, EncodingError, NotTextError, decode_text
 from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_BYTES = 32 << 20
@@ -23,6 +23,8 @@ def read_text(path: Path, reason: Reason, most_bytes: int = MOST_BYTES) -> str:
             return decode_text(file.read())
     except UnopenedError as error:
         raise RefusedError(reason, f"{path.name} {error}", "make it a readable file") from error
+    except EncodingError as error:
+        raise RefusedError(reason, f"{path.name} {error}", SAVE_AS_UTF8) from None
     except NotTextError as error:
         raise RefusedError(reason, f"{path.name} {error}", "restore it, or save it as UTF-8") from None
 

@@ -8,7 +8,8 @@ discarded.
     a list of excluded cases, such as exclude.txt        is refused if it cannot be opened or read to its end
     a workbook of consent, such as consent.xlsx          likewise, and also if a row does not give consent
     a list of a split, such as test.txt                  likewise, but not by a job whose split is already fixed
-    a table that may have patients or splits             is refused if it exceeds a limit
+    a table that may have patients or splits             is refused if it exceeds a limit, or its encoding or a formula
+                                                         leaves cells unclear
     any other table or list                              gets a warning if it cannot be opened
 
 A dangling link cannot be opened, and neither can the pointer that Git LFS or git-annex leaves in a file's place.
@@ -26,17 +27,25 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import PAIRS_FORMAT
+from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Volume
 from fedward_imaging.datasets.declarations.file_names import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.description import DESCRIPTION, Description, meant_key, own_keys, read_description
-from fedward_imaging.datasets.parsing.documents import READABLE_ENDINGS, documents_among, format_of, title_of
+from fedward_imaging.datasets.parsing.documents import (
+    READABLE_ENDINGS,
+    documents_among,
+    folders_towards,
+    format_of,
+    lies_near,
+    title_of,
+)
 from fedward_imaging.datasets.parsing.split_names import is_plain, mentions_split, split_of
 from fedward_imaging.datasets.parsing.table import TableError, TableFile, first_cells, is_table
 from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.parsing.workbooks import LargeWorkbookError, WorkbookError, read_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
-from fedward_imaging.datasets.splits.lists.contents import find_damage
+from fedward_imaging.datasets.splits.lists.contents import UnreadableError, find_damage, read_document
+from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables, table_in
 from fedward_imaging.io.formats import ending_of, without_ending
@@ -52,7 +61,6 @@ from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed
 
-_REPAIR = "repair or restore the file, or remove it if it does not apply"
 _DECLARING_COLUMNS = (PATIENT, columns.PERHAPS_PATIENT, columns.ACCESSION, columns.SPLIT, columns.PERHAPS_SPLIT)
 _PROTECTING_KEYS = ("patientpattern", "patientcolumn", "patientfolder", "setaside", "splitfrom")
 """The keys of dataset.json that count as Fedward's in any spelling, because patients depend on them."""
@@ -313,6 +321,7 @@ def _with_unopened_lists(
         cause = "" if snapshot.has_read(path) else why_unopened(path)
         if not cause:
             _check_size(path)
+            _check_cells(snapshot, path)
             if is_table(path) and path.stat().st_size > MAX_TABLE_BYTES:
                 unopened.append((path, f"is larger than the limit of {MAX_TABLE_BYTES >> 20} MiB"))
             continue
@@ -345,19 +354,44 @@ def _check_size(path: Path) -> None:
         raise TableError(path, cause, remedy=f"remove its long columns, {remedy}")
 
 
+def _check_cells(snapshot: Snapshot, path: Path) -> None:
+    """Refuse a table that may declare something about the scans, if its encoding or a formula leaves cells unclear."""
+    if not is_table(path):
+        return
+    try:
+        snapshot.read(TableFile, path)
+    except TableError as error:
+        with suppress(UnreadableError):  # other damage has rules of its own
+            document = read_document(path)
+            if not document.flaw:
+                return
+            if any(dissent_in(list(enumerate(block.rows, 1))) for block in document.blocks):
+                raise
+            cells = {cell for block in document.blocks for row in block.rows for cell in row}
+            if not _has_other_purpose(path, error.columns) and _may_be_about_scans(snapshot, path, cells):
+                raise
+
+
+def _may_be_about_scans(snapshot: Snapshot, path: Path, cells: Collection[str]) -> bool:
+    if lies_near(path, folders_towards(snapshot.root, snapshot.images)):
+        return True
+    # The cases are not known yet, so each image stands for one.
+    scans = [Case(without_ending(image.name), {"": Volume(image)}, None) for image in snapshot.images]
+    return any(map(CaseFinder(snapshot.root, scans, snapshot.files).find, cells))
+
+
 def _lists_among(root: Path, files: Sequence[Path]) -> list[Path]:
-    """Return the tables and lists in a format that Fedward reads, without notes such as README.md."""
+    """Return the tables and lists in a format that Fedward reads, without those that have no ending, such as README."""
     lists = []
     for path in documents_among(root, files):
-        if format_of(path) in READABLE_ENDINGS and path.suffix.lower() not in ("", ".md"):
+        if format_of(path) in READABLE_ENDINGS and path.suffix:
             lists.append(path)
     return lists
 
 
 def _check_consent(workbook: Path) -> None:
     """Refuse a workbook of consent that cannot be read, or in which a row does not give consent."""
-    if cause := why_unopened(workbook) or find_damage(workbook):
-        raise ExplainedError(Reason.MALFORMED, f"a workbook of consent {cause}", f"{workbook.name} {cause}", _REPAIR)
+    _check_whole(workbook, "a workbook of consent")
     for sheet in read_sheets(workbook):
         if dissent := dissent_in(sheet):
             raise unconsented(workbook, dissent)
@@ -369,9 +403,14 @@ def _check_exclusions(suspect: Suspect) -> None:
     if not suspect.is_certain:
         _check_opens(path, Reason.MALFORMED, f"a file that looks like {suspect.kind}")
         return
-    _check_opens(path, Reason.MALFORMED, _without_numbers(path))
-    if cause := find_damage(path):
-        raise ExplainedError(Reason.MALFORMED, f"{_without_numbers(path)} {cause}", f"{path.name} {cause}", _REPAIR)
+    _check_whole(path, _without_numbers(path))
+
+
+def _check_whole(path: Path, title: str) -> None:
+    """Refuse a list that may have lost names. Outside the site it is called `title`."""
+    _check_opens(path, Reason.MALFORMED, title)
+    if flaw := find_damage(path):
+        raise ExplainedError(Reason.MALFORMED, f"{title} {flaw.cause}", f"{path.name} {flaw.cause}", flaw.remedy)
 
 
 def _title_as_split(path: Path, description: Description) -> str:

@@ -12,7 +12,7 @@ from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.declarations.file_names import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.description import DESCRIPTION, own_keys
-from fedward_imaging.datasets.parsing.documents import documents_among
+from fedward_imaging.datasets.parsing.documents import documents_among, folders_towards, lies_near
 from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
@@ -75,6 +75,7 @@ def find_unread(table: CaseTable, cases: Sequence[Case], excluded: Collection[st
         excluded: The names of the cases that no job reads.
     """
     finder = CaseFinder(table.root, cases, table.snapshot.files)
+    way = folders_towards(table.root, (path for case in cases for path in case.image_files))
     for suspect in _suspects(table.snapshot):
         if suspect.path == table.description.path:
             continue
@@ -86,7 +87,8 @@ def find_unread(table: CaseTable, cases: Sequence[Case], excluded: Collection[st
             found = set()
             is_unclear = True
         used = frozenset(cases[at].name for at in found).difference(excluded)
-        if used or (is_unclear and suspect.is_certain and suspect.kind is Kind.EXCLUSIONS):
+        is_list = suspect.is_certain and suspect.kind is Kind.EXCLUSIONS
+        if used or (is_unclear and is_list and lies_near(suspect.path, way)):
             yield Unread(relative_path(table.root, suspect.path), suspect.kind, used)
 
 

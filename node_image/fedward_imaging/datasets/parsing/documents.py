@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from fedward_imaging.datasets.parsing.split_names import split_named
@@ -15,23 +15,9 @@ TEXT_TABLES = (".csv", ".tsv")
 PICKLES = (".pkl", ".pickle")
 _SETTINGS = (".json", ".jsonl", ".jsonc", ".json5", ".jsn", ".odgt", ".yaml", ".yml", ".toml", ".ini", ".cfg")
 PROSE_ENDINGS = (".md", ".doc", ".docx", ".odt", ".rtf", ".pdf")
-TEXT_ENDINGS = (*TEXTS, *_SETTINGS, ".md", "")
-READABLE_ENDINGS = (*TEXTS, *_SETTINGS, *PICKLES, ".xlsx", ".md", "")
-OTHER_ENDINGS = (
-    ".xls",
-    ".ods",
-    ".numbers",
-    ".doc",
-    ".docx",
-    ".odt",
-    ".rtf",
-    ".pdf",
-    ".xml",
-    ".mat",
-    ".npy",
-    ".npz",
-    ".parquet",
-)
+TEXT_ENDINGS = (*TEXTS, *_SETTINGS, "")
+READABLE_ENDINGS = (*TEXTS, *_SETTINGS, *PICKLES, ".xlsx", "")
+OTHER_ENDINGS = (*PROSE_ENDINGS, ".xls", ".ods", ".numbers", ".xml", ".mat", ".npy", ".npz", ".parquet")
 """The endings of the files that may hold a list, but cannot be read."""
 
 _OF_BIDS_SUBJECT = re.compile(r"sub-([^_]+_|[^_.]*\d)")
@@ -66,6 +52,20 @@ def documents_among(root: Path, files: Iterable[Path]) -> list[Path]:
     image_titles = set(map(title_of, images)) if numbered else set()
     # A file such as case_7.json describes only the image case_7.png beside it.
     return [path for path in lists if not (path in numbered and title_of(path) in image_titles)]
+
+
+def folders_towards(root: Path, scans: Iterable[Path]) -> frozenset[Path]:
+    """Return the folders on the way from a dataset's folder to its scans."""
+    folders = {path.parent for path in scans}
+    return frozenset({root, *folders, *(outer for folder in folders for outer in folder.parents)})
+
+
+def lies_near(path: Path, way: Collection[Path]) -> bool:
+    """Return whether a file lies in one of the `folders_towards` the scans, or in a folder directly below one.
+
+    A file that lies elsewhere, and names no case, may belong to another dataset, so it stops no site.
+    """
+    return path.parent in way or path.parent.parent in way
 
 
 def _may_hold_list(path: Path) -> bool:

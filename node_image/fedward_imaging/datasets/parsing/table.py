@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from fedward_imaging.datasets.json_files import read_text
-from fedward_imaging.datasets.parsing.workbooks import Sheet, WorkbookError, read_sheets
+from fedward_imaging.datasets.parsing.workbooks import FormulaError, Sheet, WorkbookError, read_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.parsing.rows import (
@@ -160,6 +160,8 @@ def _read_content(path: Path) -> str | list[list[Row]]:
         if path.suffix.lower() == ".xlsx":
             return list(map(_sheet_rows, read_sheets(path)))
         return read_text(path, Reason.DATASET_FORMAT_UNKNOWN, MAX_TABLE_BYTES)
+    except FormulaError as error:
+        raise TableError(path, error.cause, _headings_in(error.sheets.values()), error.remedy) from error
     except WorkbookError as error:
         raise TableError(path, error.cause, remedy=error.remedy) from error
     except RefusedError as refused:
@@ -182,6 +184,15 @@ def first_cells(path: Path) -> list[str]:
         if len(cells) > 1:
             return cells
     return rows[0] if rows else []
+
+
+def _headings_in(sheets: Iterable[Sheet]) -> list[str]:
+    """Return the cells of each sheet's widest row near its top, which is likely its header."""
+    headings: list[str] = []
+    for sheet in sheets:
+        rows = (list(filter(None, map(_cell, cells))) for _, cells in sheet[:HEAD_LINES])
+        headings += max(rows, key=len, default=[])
+    return headings
 
 
 def _sheet_rows(sheet: Sheet) -> list[Row]:

@@ -9,6 +9,7 @@ import zipfile
 from bisect import bisect_right
 from collections.abc import Iterable
 from functools import lru_cache
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,9 @@ MOST_UNPACKED_BYTES = 8 * MOST_BYTES
 
 Sheet = list[tuple[int, list[str]]]
 """The rows that are not empty, each with its number."""
+
+_UNCALCULATED = "=\ufffd"
+_WORKBOOK_PART = "xl/workbook.xml"
 
 
 class WorkbookError(Exception):
@@ -33,6 +37,19 @@ class WorkbookError(Exception):
 
 class LargeWorkbookError(WorkbookError):
     """A workbook exceeds a limit."""
+
+
+class FormulaError(WorkbookError):
+    """A formula has no stored value, as in a workbook that a script has saved.
+
+    Attributes:
+        sheets: The sheets with a placeholder in such cells, to show what the workbook is about.
+    """
+
+    def __init__(self, sheets: dict[str, Sheet], row: int, column: int) -> None:
+        cause = f"has a formula without a stored value in row {row}, column {column}"
+        super().__init__(cause, "open it in Excel and save it again, or replace its formulas by their values")
+        self.sheets = sheets
 
 
 def read_sheets(path: Path) -> list[Sheet]:
@@ -52,12 +69,16 @@ def read_titled_sheets(path: Path) -> dict[str, Sheet]:
             size = sum(member.file_size for member in archive.infolist())
         if max(size, path.stat().st_size) > MOST_UNPACKED_BYTES:
             raise LargeWorkbookError(f"unpacks to more than {MOST_UNPACKED_BYTES >> 20} MiB", "save the sheet as CSV")
-        return _parse(path.read_bytes())
+        sheets = _parse(path.read_bytes())
     except WorkbookError:
         raise
     except Exception as error:  # a damaged file makes the library raise anything
         cause = f"is damaged, protected by a password or no workbook ({type(error).__name__})"
         raise WorkbookError(cause, "save the sheet as CSV") from error
+    for number, cells in chain.from_iterable(sheets.values()):
+        if _UNCALCULATED in cells:
+            raise FormulaError(sheets, number, cells.index(_UNCALCULATED) + 1)
+    return sheets
 
 
 @lru_cache(maxsize=1)
@@ -82,13 +103,27 @@ def _visible_sheets(workbook: Any) -> dict[str, Sheet]:
 
 def _rows(sheet: Any, max_cells: int) -> Sheet:
     # The public reader hides merged cells, and yields every empty row and cell up to the last one that has a format.
-    from openpyxl.worksheet._reader import WorkSheetParser
+    from openpyxl.worksheet._reader import FORMULA_TAG, VALUE_TAG, WorkSheetParser
 
     book = sheet.parent
+    # XlsxWriter stores 0 for every formula, and asks Excel to calculate them when it opens the file.
+    placeholders = ("", "0") if _awaits_calculation(book._archive) else ("",)
+
+    class Parser(WorkSheetParser):  # type: ignore[misc]
+        def parse_cell(self, element: Any) -> Any:
+            cell = super().parse_cell(element)
+            if element.find(FORMULA_TAG) is not None:
+                stored = element.findtext(VALUE_TAG)
+                # A result of the type "str" may be an empty text.
+                is_missing = stored is None or (stored in placeholders and element.get("t") != "str")
+                if is_missing and not cell["value"]:
+                    cell["value"] = _UNCALCULATED
+            return cell
+
     rows: dict[int, list[str]] = {}
     width = 0
     with sheet._get_source() as source:
-        parser = WorkSheetParser(
+        parser = Parser(
             source,
             sheet._shared_strings,
             data_only=True,
@@ -110,6 +145,10 @@ def _rows(sheet: Any, max_cells: int) -> Sheet:
     if parser.merged_cells:
         _fill_merged(rows, parser.merged_cells.mergeCell)
     return sorted(rows.items())
+
+
+def _awaits_calculation(archive: zipfile.ZipFile) -> bool:
+    return _WORKBOOK_PART in archive.namelist() and b'fullCalcOnLoad="1"' in archive.read(_WORKBOOK_PART)
 
 
 def _fill_merged(rows: dict[int, list[str]], areas: Iterable[Any]) -> None:

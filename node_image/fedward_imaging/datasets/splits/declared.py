@@ -27,8 +27,8 @@ from fedward_protocol.text import listed
 UNCHOSEN_FOLDS = SiteFinding.of(
     Code.SPLIT_NOT_APPLIED,
     1,
-    "the dataset has cross-validation folds, but chooses none, so they do not decide who validates",
-    'To validate on one of them, set "validationFold" in dataset.json. Leave it out if you use --folds.',
+    "the dataset has cross-validation folds, but chooses none, so they do not decide who is held out",
+    'To follow one of them, set "validationFold" in dataset.json. Leave it out if you use --folds.',
 )
 _MOST_SPECIFIC_FIRST = (Split.TEST, Split.VALIDATION, Split.UNUSED, Split.TRAINING, Split.UNDECIDED)
 
@@ -91,8 +91,7 @@ def find_split(
             [each for each in found if each.verdict is Verdict.FOLLOWED], description
         )
     except RefusedError as refused:
-        fault = RefusedError(refused.reason, refused.cause, refused.remedy)
-        return OwnSplit(_with_splits(cases, _combine(len(cases), [layout])), layout.group, fault=fault)
+        return OwnSplit(_with_splits(cases, _combine(len(cases), [layout])), layout.group, fault=refused)
 
     lists = [source for source in followed if source.restricts(cases)]
     splits = _combine(len(cases), [layout, *followed] if lists else [layout])

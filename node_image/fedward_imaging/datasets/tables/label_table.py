@@ -23,6 +23,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.case_columns import scan_heading
 from fedward_imaging.datasets.tables.column_matching import Aspect, aspect_of
 from fedward_imaging.datasets.tables.finding_lists import are_within_cells
+from fedward_imaging.datasets.tables.fold_columns import repeating_fold_column
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.row_selection import select_scans
 from fedward_imaging.datasets.tables.selected_scans import (
@@ -183,6 +184,9 @@ def _find_layout(
         scan = columns.declared_column(table, scan_heading(table, description), "scan")
     patient = columns.column_for(table, "patient", PATIENT, description)
     split = columns.column_for(table, "split", columns.SPLIT, description)
+    if split is not None and repeating_fold_column(table.columns, [row.cells for row in table.rows]) is not None:
+        # Each fold has its own split. The search for lists reads them, and chooses one.
+        split = None
     positions = {target: columns.target_column(table, target) for target in targets}
 
     by_outer_folders = None

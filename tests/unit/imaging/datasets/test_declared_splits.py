@@ -6,6 +6,7 @@ import os
 import pickle
 import re
 from collections import OrderedDict
+from itertools import zip_longest
 
 import numpy as np
 import openpyxl
@@ -44,6 +45,18 @@ def column(heading, *cells, file="clinical.csv"):
     """Return a table with one of the three `cells` for the cases of TRAIN, VAL and TEST."""
     by_word = dict(zip(LISTS, cells, strict=True))
     return {file: [f"case,{heading}", *(f"{name},{by_word[word]}" for name, word in WORDS.items())]}
+
+
+def side_by_side(header, *columns):
+    return [header, *map(",".join, zip_longest(*columns, fillvalue=""))]
+
+
+def row_for_each_fold(header, row, held_out):
+    """Return a table that lists every case in each of the FOLDS."""
+    rows = [header]
+    for at, fold in enumerate(FOLDS):
+        rows += [row.format(fold=at, name=name, word=held_out if name in fold["val"] else "train") for name in NAMES]
+    return rows
 
 
 def put(root, files):
@@ -108,7 +121,13 @@ def root(tmp_path):
         {"sections.txt": ["[Training]", *TRAIN, "# Validation (2)", *VAL, "Hold-out", *TEST]},
         lists("{}_renamed.txt", "/content/images/c%{n}.jpg"),
         column("cohort", "training", "internal validation", "External validation"),
-        {"split_columns.tsv": ["val\ttest", "c18\tc20", "c19\tc21"]},
+        {"columns.tsv": ["val\ttest", "c18\tc20", "c19\tc21"]},
+        {"slides.csv": side_by_side("train_slide,val_slide,test_slide", TRAIN, VAL, TEST)},
+        {
+            "bags.csv": side_by_side(
+                "train,train_label,val,val_label,test,test_label", TRAIN, "01" * 4, VAL, "01", TEST, "01"
+            )
+        },
         {"headless.csv": table("", "{word},{name}.png,1")},
         {"spaced.txt": table("", "{name} {word}")},
         {"numbers.csv": table("Patient ID;Manufacturer;Split", "{n};10;{word}")},
@@ -268,7 +287,6 @@ def test_a_readme_that_divides_most_cases_gets_a_warning(root):
     [
         ({"needs_validation.txt": VAL}, "ttttttttVVtt", DRAWN),
         ({"interrater_test.txt": TEST, "val.txt": VAL}, WHOLE, "ttttttttVVtt"),
-        ({"columns.tsv": ["val\ttest", "c18\tc20", "c19\tc21"]}, WHOLE, DRAWN),
         (column("training", "yes", "yes", "no"), TESTED, DRAWN),
         (
             {"test_seen.txt": ["c20"], "test_unseen.txt": ["c21"], "train.txt": TRAIN, "val.txt": VAL},
@@ -357,6 +375,12 @@ def pickled_folds(protocol):
         {f"tn3k-trainval-fold{at}.json": each for at, each in enumerate(FOLDS)},
         {f"fold_{at}/{word}.txt": names for at, each in enumerate(FOLDS) for word, names in each.items()},
         {f"liver_val_fold{at}.txt": each["val"] for at, each in enumerate(FOLDS)},
+        {"long.csv": row_for_each_fold("case,fold,split", "{name},{fold},{word}", "val")},
+        {
+            "wide.csv": side_by_side(
+                "fold0_train,fold0_val,fold1_train,fold1_val", *FOLDS[0].values(), *FOLDS[1].values()
+            )
+        },
         {"cv.csv": ["case,kFold", *(f"{name},{at // 4}" for at, name in enumerate(NAMES))]},
     ],
     ids=first_name,
@@ -364,6 +388,72 @@ def pickled_folds(protocol):
 def test_folds_decide_once_one_is_chosen(root, files):
     assert read(root, files) == (DRAWN, 1)
     assert read(root, {"dataset.json": {"validationFold": 1}}) == ("ttttVVVVtttt", 0)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"Folds.csv": row_for_each_fold("fold,mag,grp,filename", "{fold},40,{word},v1/images/{name}.png", "test")},
+        {"labels.csv": row_for_each_fold("image,grade,fold,split", "{name},a,{fold},{word}", "test")},
+        {f"fold{at}.json": {"train": each["train"], "test": each["val"]} for at, each in enumerate(FOLDS)},
+    ],
+    ids=first_name,
+)
+def test_folds_that_take_turns_in_the_test_hold_out_nobody_until_one_is_chosen(tmp_path, files):
+    put(lay_out(tmp_path, "images/c{n}.png", ""), column("grade", "a", "b", "a", file="labels.csv"))
+    assert read(tmp_path, files, {"grade": ()}) == (DRAWN, 1)
+    assert read(tmp_path, {"dataset.json": {"validationFold": 1}}, {"grade": ()}) == ("....XXXX....", 0)
+
+
+def test_the_test_cases_of_all_folds_are_held_out_without_a_choice(root):
+    rows = row_for_each_fold("case,fold,split", "{name},{fold},{word}", "val")
+    rows = [re.sub("(train|val)$", "test", row) if row[:3] in TEST else row for row in rows]
+    assert read(root, {"long.csv": rows}) == (TESTED, 1)
+
+
+def test_two_versions_of_a_split_must_agree_on_the_test(root):
+    refusal_of(root, {"split_v1.json": LISTS, "split_v2.json": {"train": NAMES[2:], "test": NAMES[:2]}})
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("test.txt", ["volume_0101", "volume_0102"]),
+        ("study.csv", ["case,split", "volume_0101,A", "volume_0102,B"]),
+        ("splits.npz", b"?"),
+        ("exclude.txt", ["40211873"]),
+    ],
+)
+@pytest.mark.parametrize(
+    ("folder", "stops"),
+    [(".", True), ("lists", True), ("data/own/lists", True), ("lists/other", False), ("data/other/lists", False)],
+)
+def test_a_file_that_names_no_case_stops_only_near_the_way_to_the_scans(tmp_path, folder, stops, name, content):
+    put(lay_out(tmp_path, "data/own/images/c{n}.png", "data/own/masks/c{n}.png"), {f"{folder}/{name}": content})
+    if not stops:
+        assert read(tmp_path, {})[0] == DRAWN
+        return
+    with pytest.raises(RefusedError) as refused:
+        survey(tmp_path)
+    assert name in explain(refused.value)
+
+
+def test_a_far_file_that_names_cases_still_stops(root):
+    refusal_of(root, column("split", "A", "A", "B", file="lists/other/study.csv"))
+
+
+@pytest.mark.parametrize("name", ["README.md", "README.txt", "docs/evaluation.md"])
+def test_sentences_with_commas_are_no_table(root, name):
+    sentences = [
+        "It has parts (that is, train, val, and test) in 2D, 3D, and 4D.",
+        "In 2020, 5, or 6, came.",
+        "In 2D, too.",
+    ]
+    assert read(root, {name: sentences}) == (DRAWN, 0)
+
+
+def test_markdown_is_not_read_even_if_it_is_named_like_a_list(root):
+    assert read(root, {"test.md": TEST}) == (DRAWN, 1)
 
 
 def test_a_pickle_runs_nothing(root):

@@ -6,11 +6,11 @@ import gzip
 import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from io import BufferedIOBase
 from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from fedward_imaging.datasets.parsing.documents import (
     PICKLES,
@@ -21,7 +21,7 @@ from fedward_imaging.datasets.parsing.documents import (
     title_of,
 )
 from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_of
-from fedward_imaging.datasets.parsing.workbooks import WorkbookError, read_titled_sheets
+from fedward_imaging.datasets.parsing.workbooks import FormulaError, Sheet, WorkbookError, read_titled_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
 from fedward_imaging.datasets.tables.columns import is_identifier, is_key
@@ -37,7 +37,7 @@ from fedward_protocol.parsing.rows import (
     find_delimiter,
     read_rows,
 )
-from fedward_protocol.parsing.text import readable_text
+from fedward_protocol.parsing.text import SAVE_AS_UTF8, EncodingError, NotTextError, decode_text, readable_text
 from fedward_protocol.reasons import Reason
 from fedward_protocol.splits import USED_SPLITS, Split
 from fedward_protocol.spreadsheets import plain_cell
@@ -46,6 +46,7 @@ Cells = Sequence[str]
 
 _MAX_PICKLED_BYTES = 16 << 20
 _FIRST_BYTES = 512
+_REPAIR = "repair or restore the file, or remove it if it does not apply"
 _SPLIT_WORD = re.compile(r"([Tt]rain|[Tt]est|TRAIN|TEST|[Vv]alidation)(ing)?(?![A-Za-z0-9])(?<!latest)")
 _PUNCTUATION = re.compile(r"""[,;:=\t\n"'\[\]{}|#]""")
 _NUMBER_SETTING = re.compile(r"""\b([A-Za-z_]{1,40})["']?[ \t]*[:=][ \t]*["']?\d+\b(?![ ,]+\d)""")
@@ -81,6 +82,13 @@ class Block:
     header: Cells | None = None
 
 
+class Flaw(NamedTuple):
+    """The rest of a sentence that begins with a file's name, and the remedy."""
+
+    cause: str
+    remedy: str
+
+
 @dataclass(frozen=True, slots=True)
 class Document:
     """The content of a file.
@@ -88,11 +96,13 @@ class Document:
     Attributes:
         text: All that it says; empty for a workbook.
         is_foreign: It is YAML, TOML, broken JSON or the like. Its `blocks` are then just its lines.
+        flaw: Why its names may be misread, because of its encoding or a formula.
     """
 
     blocks: Sequence[Block] = ()
     text: str = ""
     is_foreign: bool = False
+    flaw: Flaw | None = None
 
 
 def read_document(path: Path, clue: re.Pattern[str] | None = None) -> Document:
@@ -105,15 +115,17 @@ def read_document(path: Path, clue: re.Pattern[str] | None = None) -> Document:
     ending = format_of(path)
     try:
         if ending == ".xlsx":
-            return Document(_in_workbook(path))
+            return Document(_in_sheets(read_titled_sheets(path)))
         content = _content(path)
-        text = readable_text(content)
+        text, flaw = _decoded(content)
         if clue and not clue.search(text.lower()):
             return Document()
         if ending in PICKLES:
             lists = read_pickled_lists(content)
             return Document(list(_in_json(lists)), repr(lists))
-        return _in_text(text, ending)
+        return replace(_in_text(text, ending), flaw=flaw)
+    except FormulaError as error:
+        return Document(_in_sheets(error.sheets), flaw=Flaw(error.cause, error.remedy))
     except _TooLargeError as error:
         # A plain table's header has already shown whether it matters.
         if path.suffix.lower() not in TEXT_TABLES and _may_hold_split(path):
@@ -154,32 +166,39 @@ def numbers_in(text: str) -> set[str]:
     return set(re.findall(r"(?<![\w.])\d+(?![\w%]|\.\d)", lists))
 
 
-def find_damage(path: Path) -> str:
-    """Return why a list may have lost names, as the rest of a sentence that begins with its name; "" if it is whole."""
+def find_damage(path: Path) -> Flaw | None:
+    """Return why a list may have lost names; None if it is whole."""
     ending = path.suffix.lower()
     if ending == ".xlsx":
         try:
             read_titled_sheets(path)
         except WorkbookError as error:
-            return error.cause
+            return Flaw(error.cause, error.remedy)
     if ending not in TEXT_ENDINGS:
-        return ""
+        return None
     try:
         content = _content(path)
     except UnreadableError:
-        return "cannot be read"
+        return Flaw("cannot be read", _REPAIR)
     if bytes(8) in content:
         # No encoding has so many zeros in a row, but an interrupted copy does.
-        return "is not plain text to its end"
-    return _open_quote(readable_text(content)) if ending in TEXT_TABLES else ""
+        return Flaw("is not plain text to its end", _REPAIR)
+    text, flaw = _decoded(content)
+    if ending in TEXT_TABLES:
+        try:
+            list(read_rows(text, find_delimiter(text, is_key)))
+        except OpenQuoteError as error:
+            return Flaw(str(error), _REPAIR)
+    return flaw
 
 
-def _open_quote(text: str) -> str:
+def _decoded(content: bytes) -> tuple[str, Flaw | None]:
     try:
-        list(read_rows(text, find_delimiter(text, is_key)))
-    except OpenQuoteError as error:
-        return str(error)
-    return ""
+        return decode_text(content), None
+    except EncodingError as error:
+        return error.readable, Flaw(str(error), SAVE_AS_UTF8)
+    except NotTextError as error:
+        return error.readable, None
 
 
 def _content(path: Path) -> bytes:
@@ -222,9 +241,9 @@ def _may_hold_split(path: Path) -> bool:
     return _SPLIT_WORD.search(readable_text(start)) is not None
 
 
-def _in_workbook(path: Path) -> list[Block]:
+def _in_sheets(sheets: Mapping[str, Sheet]) -> list[Block]:
     blocks = []
-    for title, sheet in read_titled_sheets(path).items():
+    for title, sheet in sheets.items():
         rows = [list(map(_cell, cells)) for _, cells in sheet]
         blocks.append(Block((title,), rows))
     return blocks
@@ -240,7 +259,7 @@ def _in_text(text: str, ending: str) -> Document:
             pass  # a text may begin with a heading such as [train]
     is_table = ending in TEXT_TABLES
     has_settings = not is_table and any(map(plain_split_of, _SETTING.findall(text)))
-    is_foreign = has_settings or ending not in (*TEXTS, ".md", "")
+    is_foreign = has_settings or ending not in (*TEXTS, "")
     return Document(list(_under_headings(text, is_table=is_table)), text, is_foreign)
 
 

@@ -24,7 +24,7 @@ def choose_fold(sources: Sequence[Source], description: Description) -> tuple[li
     """Return the sources with only the chosen one of any folds, and whether there are folds of which none is chosen.
 
     Folds are sources that differ only in a number, and divide the same cases differently. If none is chosen, only
-    their test cases count.
+    the test cases count that no other fold uses.
     """
     families = defaultdict(list)
     for source in sources:
@@ -42,7 +42,9 @@ def choose_fold(sources: Sequence[Source], description: Description) -> tuple[li
             is_chosen = True
             kept += [*chosen, _as_own_validation(chosen[0])]
         elif are_folds:
-            kept += [_without_validation(fold) for fold in family if fold.cases_in(Split.TEST)]
+            # Lists such as split_v1.json and split_v2.json are no cross-validation, and must agree on their tests.
+            rotating = disputed_cases(family) if _is_called_fold(family[0]) else set()
+            kept += [_left_open(fold, rotating) for fold in family if fold.cases_in(Split.TEST) - rotating]
         else:
             kept += family
 
@@ -93,7 +95,11 @@ def _as_own_validation(fold: Source) -> Source:
     return replace(fold, splits=validation, is_own=True, is_complete=False)
 
 
-def _without_validation(fold: Source) -> Source:
-    return replace(
-        fold, splits={**fold.splits, **dict.fromkeys(fold.cases_in(Split.TRAINING, Split.VALIDATION), Split.UNDECIDED)}
-    )
+def _is_called_fold(source: Source) -> bool:
+    return "fold" in source.group.lower() or any("fold" in path.name.lower() for path in source.paths)
+
+
+def _left_open(fold: Source, rotating: set[int]) -> Source:
+    """Return a fold that decides only about its test cases, apart from those that other folds use."""
+    undecided = fold.cases_in(Split.TRAINING, Split.VALIDATION) | (fold.cases_in(Split.TEST) & rotating)
+    return replace(fold, splits={**fold.splits, **dict.fromkeys(undecided, Split.UNDECIDED)})

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
-from itertools import chain
+from itertools import chain, compress
 from pathlib import Path
 
 from fedward_imaging.datasets.parsing import split_names
@@ -18,21 +18,21 @@ from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_o
 from fedward_imaging.datasets.splits.lists.contents import Block, Cells
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.columns import is_identifier
+from fedward_imaging.datasets.tables.fold_columns import FOLD, fold_numbers, repeating_fold_column
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.splits import Split
 
 _OTHER_SENSES = re.compile(r"eval|dev|tun(e|ing)", re.IGNORECASE)
 _FLAG = re.compile(r"^is|(set|split|cohort|out)$", re.IGNORECASE)
-_FOLD = re.compile(r"(cv|k|strat|val|validation)?fold(id|no|number)?|split|partition")
+_NUMBERED_FOLD = re.compile(r"fold[\W_]?\d+", re.IGNORECASE)
+_OF_LABELS = re.compile(r"label", re.IGNORECASE)
 _FRACTION = re.compile(r"-?\d{0,3}[.,]\d+(e-?\d+)?%?")
 _YES = frozenset({"1", "true", "yes", "y", "x"})
 _NO = frozenset({"0", "false", "no", "n", ""})
 _FIRST_ROWS = 30
 _MAX_WORDS = 200
 """A column with more different cells holds no split, unless its heading says so."""
-_MAX_FOLDS = 20
-"""A column with more numbers holds no folds, so "validationFold" is then refused."""
 
 
 class Wording(IntEnum):
@@ -58,6 +58,7 @@ class Listing:
         group: The listings of one group make one split together, as train.txt and test.txt do.
         splits: The split of each row; None if it has none.
         column: The heading of the column that gives the splits; None if a key or the file's name gives them.
+        is_headed: It is one of a table's columns of names for each split.
     """
 
     path: Path
@@ -67,6 +68,7 @@ class Listing:
     splits: Sequence[Split | None] = ()
     column: str | None = None
     wording: Wording = Wording.PLAIN
+    is_headed: bool = False
 
     def cells(self, column: int) -> list[str]:
         return [row[column] for row in self.rows]
@@ -91,12 +93,16 @@ def listings_in(block: Block, path: Path, name: Path, split_column: str) -> Iter
     if not any(map(_may_be_name, chain.from_iterable(table.rows))):
         # It holds only scores, or the shares of the splits.
         return
-    of_columns = [*_by_cells(table, split_column), *_by_flags(table)]
+    headed = list(_by_headings(table, name, plain_split_of))
+    # Beside columns of names, a column such as test_label has their classes.
+    of_columns = [*_by_cells(table, split_column), *(() if headed else _by_flags(table))]
     found = [listing for listing in of_columns if listing.wording is not Wording.MIXED]
-    found = found or list(_by_headings(table, name)) or list(_by_name(table, name, block.keys))
+    found = found or headed or list(_by_name(table, name, block.keys)) or list(_by_headings(table, name, split_of))
     known = found[0].splits if found else [None] * len(table.rows)
     found += [listing for listing in of_columns if listing.wording is Wording.MIXED]
-    if Split.VALIDATION not in known:
+    if found and (column := repeating_fold_column(table.header, table.rows)) is not None and found[0].column:
+        found = [fold for listing in found for fold in _by_fold(listing, column)]
+    elif Split.VALIDATION not in known and len(known) == len(table.rows):
         # Nothing has said who validates, so a column of folds may.
         found += _by_fold_numbers(table, known)
     has_scores = any(map(split_names.names_metric, table.header))
@@ -138,8 +144,10 @@ def _header_position(rows: Sequence[Cells]) -> int | None:
     wide = [position for position, cells in enumerate(filled) if len(cells) > 1]
     is_list = 2 * len(wide) <= len(filled)
     for position, cells in enumerate(filled):
-        words = [cell for cell in cells if not re.search(r"[\d.]", cell)]
-        names_splits = len(_splits_among(words)) > 1
+        # Unlike a case's name, a heading has no number, apart from that of a fold.
+        words = [cell for cell in cells if not re.search(r"[\d.]", _NUMBERED_FOLD.sub("", cell))]
+        is_row_of_splits = words == cells and all(map(split_of, words)) and len(set(map(split_of, words))) > 1
+        names_splits = is_row_of_splits or len(_splits_among(words)) > 1
         if names_splits and (position == 0 or words == cells):
             if _splits_among(filled[-1]):
                 # The last row names splits too, so they are values and no headings.
@@ -163,7 +171,7 @@ def _splits_among(texts: Iterable[str]) -> set[str]:
 
 
 def _is_heading(cell: str) -> bool:
-    return is_identifier(cell) or has_role(cell, _FOLD) or split_names.names_metric(cell)
+    return is_identifier(cell) or has_role(cell, FOLD) or split_names.names_metric(cell)
 
 
 def _looks_like_data(cells: Cells) -> bool:
@@ -202,7 +210,7 @@ def _by_cells(table: Listing, split_column: str) -> Iterator[Listing]:
         is_named = is_certain or has_role(heading, columns.PERHAPS_SPLIT)
         if any(meanings.values()) and (is_named or _splits_among(meanings)):
             yield _of_words(table, column, meanings, is_named=is_named)
-        elif is_certain and len(meanings) > 1 and not _fold_numbers(heading, cells):
+        elif is_certain and len(meanings) > 1 and not fold_numbers(heading, cells):
             yield _of_column(table, column, [None] * len(cells), Wording.CODED)
 
 
@@ -252,17 +260,23 @@ def _are_yes_or_no(cells: Iterable[str]) -> bool:
     return set(map(str.lower, cells)) <= _YES | _NO
 
 
-def _by_headings(table: Listing, name: Path) -> Iterator[Listing]:
-    """Yield a listing for each column of names under a heading such as "test"."""
-    if len(table.header) > 1 and len(_splits_among(table.header)) < 2:
+def _by_headings(table: Listing, name: Path, read: Callable[[str], Split | None]) -> Iterator[Listing]:
+    """Yield a listing for each column of names under a heading in which `read` finds a split, such as "test"."""
+    splits = set(filter(None, map(read, table.header)))
+    if len(splits) < 2 and not (len(table.header) == 1 and _splits_among(table.header)):
         # Beside other columns, a single heading such as "test" may mean anything.
         return
     for column, heading in enumerate(table.header):
         names = list(filter(_may_be_name, table.cells(column)))
-        if (split := plain_split_of(heading)) and not _are_yes_or_no(names):
-            group = f"{table.group}/{split_names.without_split(heading)}"
-            wording = Wording.PLAIN if is_plain_name(name.name) else Wording.MIXED
-            yield Listing(table.path, group, [""], [[cell] for cell in names], [split] * len(names), wording=wording)
+        split = read(heading)
+        if split is None or _are_yes_or_no(names) or _OF_LABELS.search(heading):
+            continue
+        group = f"{table.group}/{split_names.without_split(heading)}"
+        is_plain = split_names.is_plain(heading)
+        wording = Wording.PLAIN if is_plain and is_plain_name(name.name) else Wording.MIXED
+        rows = [[cell] for cell in names]
+        is_headed = is_plain and len(splits) > 1 and not _may_be_output(table, name)
+        yield Listing(table.path, group, [""], rows, [split] * len(rows), wording=wording, is_headed=is_headed)
 
 
 def _by_name(table: Listing, name: Path, keys: Sequence[str]) -> Iterator[Listing]:
@@ -302,7 +316,7 @@ def _by_fold_numbers(table: Listing, known: Sequence[Split | None]) -> Iterator[
     """Yield a listing for each number in a column such as PTB-XL's strat_fold. `known` has the rows' splits."""
     for column, heading in enumerate(table.header):
         cells = table.cells(column)
-        for fold in _fold_numbers(heading, cells):
+        for fold in fold_numbers(heading, cells):
             splits: list[Split | None] = []
             for cell, split in zip(cells, known, strict=True):
                 if split not in (None, Split.TRAINING, Split.UNDECIDED):
@@ -315,10 +329,13 @@ def _by_fold_numbers(table: Listing, known: Sequence[Split | None]) -> Iterator[
             yield replace(table, group=f"{table.group}/{heading} {fold}", splits=splits, column=heading)
 
 
-def _fold_numbers(heading: str, cells: Sequence[str]) -> list[str]:
-    if not has_role(heading, _FOLD):
-        return []
-    numbers = sorted(cell for cell in set(cells) if re.fullmatch(r"(?i)(fold[\W_]?)?\d+", cell))
-    if not 1 < len(numbers) <= _MAX_FOLDS:
-        return []
-    return numbers
+def _by_fold(listing: Listing, column: int) -> Iterator[Listing]:
+    """Divide the listing of a table that has a row for each case and fold, whose number is in `column`."""
+    heading = listing.header[column]
+    cells = listing.cells(column)
+    for fold in fold_numbers(heading, cells):
+        # A row without a number, such as that of a test case, holds for every fold.
+        is_own = [cell == fold or not re.search(r"\d", cell) for cell in cells]
+        rows = list(compress(listing.rows, is_own))
+        splits = list(compress(listing.splits, is_own))
+        yield replace(listing, group=f"{listing.group}/fold {fold}", rows=rows, splits=splits, column=heading)

@@ -16,10 +16,18 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import DESCRIPTION, SPLIT, own_keys
 from fedward_imaging.datasets.parsing import split_names
-from fedward_imaging.datasets.parsing.documents import PROSE_ENDINGS, TEXT_TABLES, format_of, title_of
+from fedward_imaging.datasets.parsing.documents import (
+    PROSE_ENDINGS,
+    TEXT_TABLES,
+    folders_towards,
+    format_of,
+    lies_near,
+    title_of,
+)
 from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_of
 from fedward_imaging.datasets.parsing.table import TableFile, is_named_labels
 from fedward_imaging.datasets.parsing.words import folders_of, relative_path
+from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.lists.contents import (
     Document,
@@ -36,7 +44,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import HELD_OUT_SPLITS, Split
 
 _WHOLE_TABLE = "meta.csv"
@@ -114,6 +122,9 @@ def find_sources(
     """Return what the documents `paths` say about the split, each source with its verdict.
 
     `read_with_cases` are the tables, and perhaps dataset.json, that have already given the cases their splits.
+
+    Raises:
+        RefusedError: MALFORMED if the names in a list may be misread, because of its encoding or a formula.
     """
     return _Search(snapshot, cases, read_with_cases).sources(paths)
 
@@ -123,6 +134,12 @@ def _read(path: Path, needs_clue: bool) -> Document | None:
         return read_document(path, _CLUE if needs_clue else None)
     except UnreadableError:
         return None
+
+
+def _refuse_flaw(path: Path, document: Document | None) -> None:
+    if document and document.flaw:
+        cause, remedy = document.flaw
+        raise ExplainedError(Reason.MALFORMED, f"a list of a split {cause}", f"{path.name} {cause}", remedy)
 
 
 class _Search:
@@ -135,6 +152,7 @@ class _Search:
         self._finder = CaseFinder(snapshot.root, cases, snapshot.files)
         self._column = self._description.columns.get("split", "")
         self._labelled = {position for position, case in enumerate(cases) if case.is_labelled}
+        self._way = folders_towards(snapshot.root, (path for case in cases for path in case.image_files))
 
     def sources(self, paths: Sequence[Path]) -> list[Source]:
         documents = {path: self._document(path) for path in paths}
@@ -149,6 +167,10 @@ class _Search:
             if verdict := self._verdict(source, listings, found):
                 sources.append(replace(self._without_withheld_labels(source), verdict=verdict))
                 for listing in listings:
+                    if verdict is not Verdict.INCIDENTAL or (
+                        listing.wording is Wording.PLAIN and self._is_near(listing.path)
+                    ):
+                        _refuse_flaw(listing.path, documents[listing.path])
                     of_file[listing.path].append((sources[-1], listing))
         for path, document in documents.items():
             if document is None:
@@ -204,6 +226,10 @@ class _Search:
         is_named = path.name == DESCRIPTION or path.name.lower().startswith(SPLIT)
         return bool(self._description.split_from) or (is_at_top and is_named)
 
+    def _is_near(self, path: Path) -> bool:
+        """Return whether a file may stop the site even if it names no case."""
+        return self._is_own(path) or lies_near(path, self._way)
+
     def _is_chosen(self, listing: Listing) -> bool:
         """Return whether a listing is the column that dataset.json names in "splitColumn"."""
         return bool(self._column) and class_name(listing.column or "") == class_name(self._column)
@@ -225,8 +251,7 @@ class _Search:
         named: dict[int, set[Split]] = defaultdict(set)
         absent: dict[str, Split] = {}
         for listing in listings:
-            rows = self._finder.match(listing, self._description.columns.get("scan", ""))
-            for (name, found), split in zip(rows, listing.splits, strict=False):
+            for (name, found), split in zip(self._match(listing), listing.splits, strict=False):
                 if name and split:
                     for position in found:
                         named[position].add(split)
@@ -290,10 +315,8 @@ class _Search:
         if wording is Wording.OUTPUT and (is_declared or path in self._read_with_cases):
             # The table of the cases may have a score among its columns.
             wording = Wording.PLAIN if _has_both_sides(source, listings) or source.is_own else Wording.MIXED
-        if not _stated(listings):
-            return Verdict.CODED
         if not source.splits:
-            return _verdict_without_cases(source, listings, wording)
+            return self._verdict_without_cases(source, listings, wording)
         if source.is_own and (self._description.split_from or wording is not Wording.MIXED):
             return Verdict.FOLLOWED
         if wording in _NEVER_FOLLOWED:
@@ -304,13 +327,41 @@ class _Search:
             if (is_declared and is_plain) or _has_both_sides(source, listings):
                 return Verdict.FOLLOWED
             return Verdict.ALL_CASES if is_plain or source.cases_in(Split.TEST) else Verdict.INCIDENTAL
-        is_named = (is_plain or source.is_own) and not self._is_ambiguous(source, listings)
+        is_named = (is_plain or source.is_own or listings[0].is_headed) and not self._is_ambiguous(source, listings)
         is_chosen_fold = self._is_among_chosen_folds(source, found)
         if not (is_named or is_chosen_fold or self._divides_dataset(source, listings, found)):
             return Verdict.INCIDENTAL
         if is_declared or is_chosen_fold or path in self._read_with_cases or not self._is_stray(source, found):
             return Verdict.FOLLOWED
         return Verdict.STRAY
+
+    def _verdict_without_cases(self, source: Source, listings: Sequence[Listing], wording: Wording) -> Verdict | None:
+        """Judge a source that gives no case a split, because it has only codes, or its names fit no case."""
+        names: Collection[str] = source.absent
+        verdict = Verdict.NO_CASE
+        if not _stated(listings):
+            rows = [row for listing in listings for row in self._match(listing)]
+            if source.is_own or any(found for _, found in rows):
+                return Verdict.CODED
+            names = [name for name, _ in rows if name]
+            verdict = Verdict.CODED
+        elif not names or (set(source.absent.values()).isdisjoint(HELD_OUT_SPLITS) and not source.is_own):
+            # It was to keep nobody from training, so nothing is lost.
+            return None
+        # A test.txt with a few words is a note.
+        are_identifiers = 2 * sum(bool(re.search(r"\d", name)) for name in names) > len(names)
+        path = source.paths[0]
+        if self._is_prose(path):
+            return None
+        is_split = wording is Wording.PLAIN or verdict is Verdict.CODED
+        if is_split and are_identifiers and self._is_near(path):
+            return verdict
+        if wording is Wording.PLAIN or (are_identifiers and len(_stated(listings)) > 1):
+            return Verdict.INCIDENTAL
+        return None
+
+    def _match(self, listing: Listing) -> list[tuple[str, frozenset[int]]]:
+        return self._finder.match(listing, self._description.columns.get("scan", ""))
 
     def _is_ambiguous(self, source: Source, listings: Sequence[Listing]) -> bool:
         """Return whether a source may rather call most scans "valid", or give a few counts or codes."""
@@ -322,8 +373,7 @@ class _Search:
         if len(first.header) == 1 and split_names.split_within(title_of(first.path)):
             # A file such as test.txt with one number on each line is a list of cases.
             return False
-        scan_column = self._description.columns.get("scan", "")
-        names = [name for listing in listings for name, _ in self._finder.match(listing, scan_column) if name]
+        names = [name for listing in listings for name, _ in self._match(listing) if name]
         return all(map(SHORT_NUMBER.fullmatch, names))
 
     def _divides_dataset(self, source: Source, listings: Sequence[Listing], found: Sequence[Source]) -> bool:
@@ -381,8 +431,11 @@ class _Search:
     def _unreadable(self, path: Path) -> Iterator[Source]:
         """Yield a source for a file that cannot be read, if its name promises a split."""
         title = title_of(path)
-        if split_names.mentions_split(title) or plain_split_of(title) in HELD_OUT_SPLITS:
-            is_split = split_names.is_plain(title) and not self._is_prose(path)
+        is_prose = self._is_prose(path)
+        # A page such as evaluation.md is a part of many manuals.
+        is_held_out = plain_split_of(title) in HELD_OUT_SPLITS and (is_plain_name(title) or not is_prose)
+        if split_names.mentions_split(title) or is_held_out:
+            is_split = split_names.is_plain(title) and self._is_near(path) and not is_prose
             verdict = Verdict.OTHER_FORM if is_split else Verdict.INCIDENTAL
             promised = {title: split_of(title) or Split.UNUSED}
             yield Source(path.name, (path,), verdict=verdict, is_own=self._is_own(path), absent=promised)
@@ -473,18 +526,6 @@ def _has_both_sides(source: Source, listings: Sequence[Listing]) -> bool:
     stated = _stated(listings)
     has_training = Split.TRAINING in stated or bool(source.cases_in(Split.UNDECIDED))
     return has_training and not stated.isdisjoint(HELD_OUT_SPLITS)
-
-
-def _verdict_without_cases(source: Source, listings: Sequence[Listing], wording: Wording) -> Verdict | None:
-    splits = set(source.absent.values())
-    if not splits or (splits.isdisjoint(HELD_OUT_SPLITS) and not source.is_own):
-        # It was to keep nobody from training, so nothing is lost.
-        return None
-    # A test.txt with a few words is a note.
-    are_identifiers = 2 * sum(bool(re.search(r"\d", name)) for name in source.absent) > len(source.absent)
-    if wording is Wording.PLAIN:
-        return Verdict.NO_CASE if are_identifiers else Verdict.INCIDENTAL
-    return Verdict.INCIDENTAL if are_identifiers and len(_stated(listings)) > 1 else None
 
 
 def _may_miss_names(source: Source, listing: Listing) -> bool:
