@@ -102,7 +102,7 @@ def partly_named(root, **fields):
     [
         ("notes.txt", "nobody is held out", NAMES),
         ("opt-out.txt", "A", NAMES[2:4]),
-        ("opt-out.txt", "P99", NAMES[:4]),
+        ("opt-out.txt", "Z", NAMES[:4]),
         ("dataset.json", '{"setAside": ["scan100"]}', NAMES[1:4]),
         ("dataset.json", '{"setAside": ["a deleted case"]}', NAMES[:4]),
         ("test.txt", "scan100\nscan101\n", NAMES[:4]),
