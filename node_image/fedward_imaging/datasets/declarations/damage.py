@@ -41,7 +41,6 @@ from fedward_imaging.datasets.parsing.documents import (
 from fedward_imaging.datasets.parsing.split_names import is_plain, mentions_split, split_of
 from fedward_imaging.datasets.parsing.table import TableError, TableFile, first_cells, is_table
 from fedward_imaging.datasets.parsing.words import relative_path
-from fedward_imaging.datasets.parsing.workbooks import LargeWorkbookError, WorkbookError, read_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.lists.contents import UnreadableError, find_damage, read_document
@@ -57,6 +56,7 @@ from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.parsing.json_text import JsonError, parse_json
 from fedward_protocol.parsing.rows import MAX_TABLE_BYTES
 from fedward_protocol.parsing.text import NotTextError, decode_text
+from fedward_protocol.parsing.workbooks import LargeWorkbookError, WorkbookError, read_sheets
 from fedward_protocol.plan.data import UNLABELLED
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.text import listed

@@ -10,7 +10,6 @@ from functools import cache
 from pathlib import Path
 
 from fedward_imaging.datasets.json_files import read_text
-from fedward_imaging.datasets.parsing.workbooks import FormulaError, Sheet, WorkbookError, read_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.parsing.rows import (
@@ -25,6 +24,7 @@ from fedward_protocol.parsing.rows import (
     read_rows,
 )
 from fedward_protocol.parsing.text import readable_text
+from fedward_protocol.parsing.workbooks import FormulaError, Sheet, WorkbookError, read_sheets
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.spreadsheets import plain_cell
 

@@ -13,7 +13,6 @@ from fedward_imaging.datasets.parsing.labels import BACKGROUND, numbered
 from fedward_imaging.datasets.parsing.split_names import OF_IMAGES, folder_split, split_within
 from fedward_imaging.datasets.parsing.table import Row, Table, TableFile, is_table
 from fedward_imaging.datasets.parsing.words import differ_only_in_numbers, folders_of, relative_path
-from fedward_imaging.datasets.parsing.workbooks import WorkbookError, read_sheets
 from fedward_imaging.datasets.reading import automatic_labels
 from fedward_imaging.datasets.reading.conventions import is_named_mask, is_named_scan, mentions_masks
 from fedward_imaging.datasets.reading.nnunet import files_elsewhere
@@ -47,6 +46,7 @@ from fedward_imaging.datasets.tables.selected_scans import (
 )
 from fedward_imaging.datasets.tables.table_reading import read_rows
 from fedward_imaging.datasets.writing.case_file import CASE_FILE, case_file_of, write_cases
+from fedward_protocol.parsing.workbooks import WorkbookError, read_sheets
 
 __all__ = [
     "ACCESSION",

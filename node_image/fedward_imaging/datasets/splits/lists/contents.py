@@ -21,7 +21,6 @@ from fedward_imaging.datasets.parsing.documents import (
     title_of,
 )
 from fedward_imaging.datasets.parsing.split_names import plain_split_of, split_of
-from fedward_imaging.datasets.parsing.workbooks import FormulaError, Sheet, WorkbookError, read_titled_sheets
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.splits.lists.pickles import read_pickled_lists
 from fedward_imaging.datasets.tables.columns import is_identifier, is_key
@@ -38,6 +37,7 @@ from fedward_protocol.parsing.rows import (
     read_rows,
 )
 from fedward_protocol.parsing.text import SAVE_AS_UTF8, EncodingError, NotTextError, decode_text, readable_text
+from fedward_protocol.parsing.workbooks import FormulaError, Sheet, WorkbookError, read_titled_sheets
 from fedward_protocol.reasons import Reason
 from fedward_protocol.splits import USED_SPLITS, Split
 from fedward_protocol.spreadsheets import plain_cell

@@ -13,10 +13,9 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.json_files import MOST_BYTES
 from fedward_protocol.parsing.rows import MAX_CELLS
 
-MOST_UNPACKED_BYTES = 8 * MOST_BYTES
+MOST_UNPACKED_BYTES = 256 << 20
 """The largest unpacked size of a workbook. Its XML takes about eight times the space of CSV."""
 
 Sheet = list[tuple[int, list[str]]]
