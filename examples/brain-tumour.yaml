@@ -17,7 +17,6 @@ spec:
     dataset: brats
     format: brats2023
     modalities: [t1c, t1n, t2w, t2f]
-  waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south, east, west]
   seed: 1

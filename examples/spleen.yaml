@@ -19,7 +19,6 @@ spec:
     format: decathlon
     modalities: [CT]
     regions: {spleen: [spleen]}      # what to segment, by the labels in dataset.json
-  waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]
   training:

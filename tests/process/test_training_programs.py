@@ -14,10 +14,13 @@ import numpy as np
 import pytest
 from hack.forks import forked_programs
 from tests.process.started_programs import SMALL, round_of, started
-from tests.process.toy_federation import federate
+from tests.process.toy_federation import documents, federate
 from tests.unit.node.factories import make_plan
 
 from fedward import Job
+from fedward_cli.jobs.loading import load_job
+from fedward_cli.local.run import run_local
+from fedward_cli.terminal.view import View
 from fedward_node.trainer import program as trainer_program
 from fedward_node.trainer.launch import create_first_model
 from fedward_node.trainer.program import FreshPodError, Task
@@ -374,6 +377,27 @@ def test_a_masked_run_gives_the_plain_mean_and_names_a_metric_that_is_nan_everyw
     (finding,) = [each for each in result.findings if each.code == "BadMetrics" and each.remedy]
     assert "auc" in finding.message
     assert "fedward.classification()" in finding.remedy
+
+
+@pytest.mark.parametrize(
+    ("cases", "min_cases", "state", "remedy"),
+    [
+        (0, 5, "Failed", "federation.validation_cases = "),
+        (0, 0, "Completed", "federation.validation_cases = "),
+        (4, 5, "Completed", "data.validationFraction"),
+    ],
+)
+@pytest.mark.thorough
+def test_a_run_says_why_a_hospital_would_not_release_the_scores(tmp_path, cases, min_cases, state, remedy):
+    program = tmp_path / "train.py"
+    program.write_text(SMALL.format(work="model['w'] += 1").replace("cases=5", f"cases={cases}"))
+    documents(tmp_path, (), program)
+    file = tmp_path / "job.yaml"
+    file.write_text(file.read_text().replace("exactResults: true", f"exactResults: true, minCases: {min_cases}"))
+    job = load_job(file, ("rounds.count=1", "evaluation.metric=accuracy", "model.script.entry=train.py"))
+    result = run_local(job, tmp_path / "out", view=View())
+    assert result.state == state
+    assert any(remedy in each.text for each in result.findings if each.code == "BadMetrics")
 
 
 def test_sites_write_into_their_own_folders_and_the_run_names_a_module_that_is_left_behind(tmp_path, monkeypatch):
