@@ -5,7 +5,9 @@ What the hospital declares about the dataset is not here, but in the dataset's o
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import ct_channels, wanted_channels
@@ -41,6 +43,7 @@ class Selection:
         ct_channels: The channels that the job clips to a window of Hounsfield units, whatever their names.
         refuses_misreadings: False if a refusal would prevent nothing, because the job has begun, or because a program
             reads the files by itself.
+        assumed: Fields to read as if dataset.json had them, only to show the cases of a dataset that is refused.
     """
 
     data: Data = field(default_factory=lambda: Data(dataset="checked"))
@@ -58,6 +61,7 @@ class Selection:
     is_program: bool = False
     ct_channels: tuple[str, ...] = ()
     refuses_misreadings: bool = True
+    assumed: Mapping[str, Any] = field(default_factory=dict)
 
     @property
     def fits_split_to_classes(self) -> bool:

@@ -47,6 +47,7 @@ def assign(folder: CaseTable, read_rows: RowReader, *, is_standard: bool = False
         reads_folders=reads_folders,
         keeps_names=is_standard,
         suspicions=folder.suspicions,
+        of_case_table=next((each for each in declared if folder.case_tables and each.source == listed_in), None),
     )
 
     scans = [*folder.cases, *folder.test_cases]

@@ -76,7 +76,7 @@ def find_classes(
         rows = Rows(cases, targets=wanted, classes_source=source, patient_folders=patients)
     rows = read_beside_classes(snapshot, rows, candidates)
     check_patient_column(rows, description)
-    return with_reasons(snapshot, rows, candidates, case_tables)
+    return with_reasons(snapshot, rows, candidates, case_tables, is_asked=bool(targets or description.targets))
 
 
 def _from_tables(

@@ -42,6 +42,8 @@ def find_table(root: Path, selection: Selection) -> CaseTable:
                 snapshot = Snapshot.take(root, selection.data.format)
             finally:
                 prepare_record(root, snapshot.files)
+            if selection.assumed:
+                snapshot = snapshot.assuming(selection.assumed)
             with open_record(root):
                 found = read_declared_files(snapshot).record_in(_find(snapshot, selection))
     except RefusedError as refused:

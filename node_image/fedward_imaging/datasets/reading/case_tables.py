@@ -101,6 +101,7 @@ class _CaseRows:
         """Add the rows of a table, which may be named after a `split`."""
         positions = _columns(table, self._description)
         joined: dict[tuple[object, str], list[Row]] = defaultdict(list)
+        patients = _patients_of_channels(table, positions)
         for row in table.rows:
             scan, mask = self._files(table, row, positions)
             # The mask of a case with several channels stays, even if the channel in its row is missing.
@@ -112,11 +113,13 @@ class _CaseRows:
             if (mask and LABEL in positions and not label) or (channel and CASE not in values):
                 raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}', "fill it in")
             label = "" if label == LABEL_MAP else label
-            key = (values.get(PATIENT), values[CASE]) if channel else scan
+            key = (values.get(PATIENT) or patients.get(values[CASE]), values[CASE]) if channel else scan
             entry = self.entries.setdefault(key, CaseFiles(values))
-            if entry.values != values:
+            # One of a case's rows is enough to give its patient or its split.
+            entry.values = {**values, **entry.values}
+            if not values.items() <= entry.values.items():
                 raise table.invalid(f"gives a scan another case, patient or split in line {row.line}", "keep one")
-            entry.cohort = row.cells[positions[SPLIT]] if SPLIT in positions else table.path.stem
+            entry.cohort = (row.cells[positions[SPLIT]] if SPLIT in positions else table.path.stem) or entry.cohort
             if scan:
                 self.notes[scan].append({role: row.cells[positions[role]] for role in _NOTES if role in positions})
             if scan and (channel, scan) not in entry.scans:
@@ -314,6 +317,34 @@ def _columns(table: Table, description: Description) -> dict[str, int]:
         for role, position in positions.items()
         if position is not None and (role != LABEL or table.values(position))
     }
+
+
+def _patients_of_channels(table: Table, positions: dict[str, int]) -> dict[str, str]:
+    """Return the patient by the name of each case that has a row for each channel, unless patients share that name.
+
+    Raises:
+        RefusedError: the patients in its rows would cut a case in two.
+    """
+    if not positions.keys() >= {CASE, CHANNEL, PATIENT}:
+        return {}
+    rows: dict[str, list[tuple[Row, dict[str, str]]]] = defaultdict(list)
+    for row in table.rows:
+        values = _values(table, row, positions)
+        if CASE in values and CHANNEL in values:
+            rows[values[CASE]].append((row, values))
+    patients = {}
+    for case, own in rows.items():
+        names = {values.get(PATIENT, "") for _, values in own}
+        scans = {(values[CHANNEL], row.cells[positions[IMAGE]]) for row, values in own}
+        # Several patients can each have a case "baseline", whose channels then recur.
+        is_one_case = len(dict(scans)) == len(scans)
+        is_cut = len(names - {""}) > 1 if is_one_case else len(names) > 1 and "" in names
+        if is_cut:
+            lines = listed((str(row.line) for row, _ in own), 5)
+            raise table.invalid(f"gives a case different patients in line {lines}", "write its patient in all its rows")
+        if is_one_case and any(names):
+            patients[case] = max(names)
+    return patients
 
 
 def _values(table: Table, row: Row, positions: dict[str, int]) -> dict[str, str]:

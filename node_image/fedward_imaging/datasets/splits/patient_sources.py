@@ -12,7 +12,7 @@ from fedward_imaging.datasets.description import DESCRIPTION, Description, inval
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.parsing.split_names import is_container
 from fedward_imaging.datasets.parsing.words import folders_of
-from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits import patient_folders
 from fedward_imaging.datasets.splits.patients import group_cases, match_given, merge_patients, with_common_patients
@@ -20,6 +20,7 @@ from fedward_imaging.datasets.tables.given import Given, first_values
 from fedward_imaging.datasets.tables.rows import Authority, Rows
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.findings import Code, SiteFinding, finding_about
+from fedward_protocol.reasons import Reason
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +88,7 @@ def find_patients(
     reads_folders: bool,
     keeps_names: bool = False,
     suspicions: Sequence[Suspicion] = (),
+    of_case_table: Given[str] | None = None,
 ) -> Patients:
     """Name each case's patient after the first source that has one, and join the cases that any declaration joins.
 
@@ -98,9 +100,11 @@ def find_patients(
         reads_folders: Folders may be patients. That is not so if dataset.json lists the cases.
         keeps_names: The tables count only if they group cases. New names alone would change a drawn split.
         suspicions: The signs of patients in the paths by which the cases were found.
+        of_case_table: The one of `declared` that is the table of cases, if any.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if folders may be patients, but also years, centres or portions.
+        RefusedError: DATASET_FORMAT_UNKNOWN if folders may be patients, but also years, centres or portions, or
+            if a table joins cases that the table of cases gives different patients.
     """
     description = snapshot.description
     of_classes, beside, of_studies = (
@@ -129,6 +133,8 @@ def find_patients(
     # Taking two people for one costs a little data. Taking one for two tests the model on a patient who trained it.
     scans = [*cases, *with_patients(test_cases, sources)]
     of_any_table = Given.by("a table", scans, [case.table_patient for case in scans])
+    if of_case_table:
+        _check_table_of_cases(cases, of_case_table, [*of_classes, *beside, of_any_table])
     for joining in (*declarations, of_any_table):
         scans, source = join_patients(scans, source, joining, len(cases))
     cases, tested = scans[: len(cases)], scans[len(cases) :]
@@ -141,6 +147,22 @@ def find_patients(
     findings = _placeholder_findings(cases)
     follows_tables = bool(rows.patients) and not findings
     return Patients(cases, tested, source or distinct_by, bool(distinct_by), follows_tables, suspected, findings)
+
+
+def _check_table_of_cases(cases: Sequence[Case], own: Given[str], tables: Sequence[Given[str]]) -> None:
+    """Refuse a table that joins the `own` patients of the table of cases, because that would undo a correction."""
+    for table in tables:
+        links = _links(cases, table, len(cases))
+        first: dict[str, Case] = {}
+        for case, link in zip(cases, links, strict=True):
+            if not (link and own.of(case)):
+                continue
+            other = first.setdefault(link, case)
+            if caseless(own.of(other) or "") != caseless(own.of(case) or ""):
+                cause = "the table of cases gives two cases different patients, but another table gives them the same"
+                explanation = f"{cause} ({table.of(case)} for {other.name} and {case.name})"
+                remedy = "make both agree, or remove the column of patients from the other table, such as labels.csv"
+                raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, explanation, remedy)
 
 
 def _mapped_patients(description: Description, cases: Sequence[Case]) -> list[str | None]:
@@ -166,13 +188,11 @@ def _count(cases: Sequence[Case]) -> int:
 def join_patients(scans: list[Case], source: str, joining: Given[str], count: int) -> tuple[list[Case], str]:
     """Join the patients whose scans have one patient in `joining`, and then add that to their `source`.
 
-    All others keep their names, and so their split. If `joining` has only one name, and gives it to most of the
-    `count` cases, that is a placeholder such as "anonymous", which joins nobody.
+    All others keep their names, and so their split. The first `count` scans are the cases.
     """
-    links = [caseless(name) if name else None for name in map(joining.of, scans)]
+    links = _links(scans, joining, count)
     given = list(filter(None, links))
-    is_placeholder = len(set(given)) == 1 and 2 * len(given) > count
-    if is_placeholder or len(set(given)) == len(given):
+    if len(set(given)) == len(given):
         return scans, source
     before = group_cases(scans, None)
     after = merge_patients(before, links)
@@ -186,6 +206,17 @@ def join_patients(scans: list[Case], source: str, joining: Given[str], count: in
         for case, old, new in zip(scans, before, after, strict=True)
     ]
     return joined, f"{source}, joined with those of {joining.source}" if source else joining.source
+
+
+def _links(scans: Sequence[Case], source: Given[str], count: int) -> list[str | None]:
+    """Return each scan's patient in a source.
+
+    If it has only one name, and gives it to most of the `count` cases, that is a placeholder such as "anonymous".
+    """
+    links = [caseless(name) if name else None for name in map(source.of, scans)]
+    given = list(filter(None, links))
+    is_placeholder = len(set(given)) == 1 and 2 * len(given) > count
+    return [None] * len(links) if is_placeholder else links
 
 
 def _placeholder_findings(cases: Sequence[Case]) -> tuple[SiteFinding, ...]:

@@ -22,8 +22,25 @@ ANY_CLASS = "{class}"
 """The class of whichever target a job names, as a folder of a class or that placeholder of a path gives it."""
 LEFT_OUT = "left_out"
 """Why a case is not used. A text in parentheses is only a remark, and any other sets the case aside."""
+SUSPECTED_PATIENT = "suspected_patient"
+"""One name for all cases that seem to be one person's, although nothing declares that. It is only shown."""
+DRAWN = "drawn"
+"""The split that the check has drawn, as a remark. It is only shown, because each job draws its own."""
 
-CASE_COLUMNS = (CASE, IMAGE, CHANNEL, MASK, MASK_LABEL, PATIENT, OTHER_NAMES, SPLIT, ANY_CLASS, LEFT_OUT)
+CASE_COLUMNS = (
+    CASE,
+    IMAGE,
+    CHANNEL,
+    MASK,
+    MASK_LABEL,
+    PATIENT,
+    SUSPECTED_PATIENT,
+    OTHER_NAMES,
+    SPLIT,
+    DRAWN,
+    ANY_CLASS,
+    LEFT_OUT,
+)
 NAME_SEPARATOR = "|"
 LABEL_MAP = "(label map)"
 """The cell of `MASK_LABEL` for a mask with all labels. An empty one would rather have been forgotten."""

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.parsing.table import Table
-from fedward_imaging.datasets.refusals import at_site, setting
+from fedward_imaging.datasets.refusals import ExplainedError, at_site, setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.class_columns import OTHER_CLASS
@@ -22,7 +22,7 @@ from fedward_imaging.datasets.tables.table_reading import has_targets, read_clas
 from fedward_imaging.datasets.tables.table_search import Candidates, declared_name, table_in
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.findings import Code, SiteFinding
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
@@ -39,11 +39,16 @@ class _Why(NamedTuple):
     explanation: str
 
 
-def with_reasons(snapshot: Snapshot, rows: Rows, candidates: Candidates, case_tables: Collection[Path]) -> Rows:
+def with_reasons(
+    snapshot: Snapshot, rows: Rows, candidates: Candidates, case_tables: Collection[Path], *, is_asked: bool
+) -> Rows:
     """Return the `rows` of a dataset's classes with the reason for each table that is passed over.
 
     A table that may hold other classes than those in use gets a warning, unless dataset.json declares their source.
     Other reasons are added to the source of the classes, which `data check` shows.
+
+    Raises:
+        RefusedError: LABEL_MISSING if classes are asked for, and a folder's name is the only one instead of a table's.
     """
     description = snapshot.description
     if description.class_folders or description.tables:
@@ -60,6 +65,13 @@ def with_reasons(snapshot: Snapshot, rows: Rows, candidates: Candidates, case_ta
     if harmless := [why.explanation for why in reasons if not why.cause]:
         rows = replace(rows, classes_source=f"{rows.classes_source}; {listed(harmless, separator='; ')}")
     if grave := [why for why in reasons if why.cause]:
+        classes = sorted({name for case in rows.cases for name in case.classes.values()})
+        if is_asked and len(classes) == 1 and not (rows.tables.main or description.lists_cases):
+            cause = f"a folder's name would be the only class, and a table is not used, because {grave[0].cause}"
+            remedy = 'correct the table, or give "classFolders" in dataset.json if all scans have that class'
+            explanation = f"a folder's name would be the only class, because {grave[0].explanation}"
+            site_remedy = f"if all scans do have that class, add {setting('classFolders', classes)} instead"
+            raise ExplainedError(Reason.LABEL_MISSING, cause, explanation, remedy, site_remedy)
         rows = replace(rows, findings=(*rows.findings, _notice(rows, grave, description)))
     return rows
 

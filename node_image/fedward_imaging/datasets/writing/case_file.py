@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked, Exclusion
+from fedward_imaging.datasets.checking.near_duplicates.search import groups_of
 from fedward_imaging.datasets.legend.resolve import declaration_of
 from fedward_imaging.datasets.names import COLOURS, UNNAMED_CHANNEL, stem_of
 from fedward_imaging.datasets.opened.dataset import CheckedDataset
@@ -45,7 +45,14 @@ _LISTING_CASES = (
     "numTest",
 )
 _PLACING_CASES = ("patients", "patientPattern", "patientFolder", "validationFold", "splitColumn")
-_IF_FILLED = (case_columns.CHANNEL, case_columns.MASK_LABEL, case_columns.OTHER_NAMES, case_columns.ANY_CLASS)
+_IF_FILLED = (
+    case_columns.CHANNEL,
+    case_columns.MASK_LABEL,
+    case_columns.SUSPECTED_PATIENT,
+    case_columns.OTHER_NAMES,
+    case_columns.DRAWN,
+    case_columns.ANY_CLASS,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +68,10 @@ class CaseFile:
     description: dict[str, Any]
 
 
-def case_file_of(checked: CheckedDataset[Any]) -> CaseFile:
+def case_file_of(checked: CheckedDataset[Any], *, shows_draw: bool = True) -> CaseFile:
     """Return all cases of a dataset, also those that are left out, because the drawn split depends on them too.
+
+    `shows_draw` is False for a dataset that is refused, and so has no drawn split.
 
     Raises:
         RefusedError: as `write_cases`.
@@ -70,7 +79,8 @@ def case_file_of(checked: CheckedDataset[Any]) -> CaseFile:
     dataset = checked.dataset
     table = dataset.table
     cases = []
-    left_out = {}
+    remarks = []
+    suspected = _suspected_patients(checked)
     for found, row, placed in zip(table.cases, dataset.declared(), checked.cases, strict=True):
         is_known = found.table_patient or has_declared_patient(found, table, dataset.selection.data)
         case = replace(found, patient=row.patient if is_known else None)
@@ -78,11 +88,30 @@ def case_file_of(checked: CheckedDataset[Any]) -> CaseFile:
             # The file would keep the diagnosis after the hospital has erased it from its own table.
             case = replace(case, classes={}, lines=())
         cases.append(case)
-        left_out[case.name] = _why_left_out(found, row, placed.checked)
+        is_drawn = shows_draw and placed.split.is_used and placed.split is not found.split
+        remarks.append(
+            {
+                case_columns.SUSPECTED_PATIENT: suspected.get(placed.patient, ""),
+                case_columns.DRAWN: remark(f"drawn for {placed.split}") if is_drawn else "",
+                case_columns.LEFT_OUT: str(_why_left_out(found, row, placed.checked)),
+            }
+        )
     found_scans = {(case.name, case.image_files): case for case in table.test_cases}
     tests = [replace(found_scans[row.name, row.image_files], split=Split.TEST) for row in dataset.declared_test_scans()]
-    reasons = [*(left_out[case.name] for case in cases), *[remark(Exclusion.TEST_SCAN)] * len(tests)]
-    return write_cases(table, [*cases, *tests], table.description.folder, reasons)
+    remarks += [{case_columns.LEFT_OUT: remark(Exclusion.TEST_SCAN)}] * len(tests)
+    return write_cases(table, [*cases, *tests], table.description.folder, remarks)
+
+
+def _suspected_patients(checked: CheckedDataset[Any]) -> dict[str, str]:
+    """Return one name for all patients who seem to be one person, by their names, their tables or their scans."""
+    patients = [each.patient for each in checked.cases]
+    links = list(checked.drawn_with.items())
+    for suspects in checked.dataset.suspects:
+        links += [(patients[min(group)], patients[position]) for group in suspects.groups for position in group]
+    names: dict[str, str] = {}
+    for group in groups_of(links):
+        names |= dict.fromkeys(group, min(group))
+    return names
 
 
 def _why_left_out(found: Case, row: Case, checked: Checked[Any]) -> str:
@@ -103,7 +132,12 @@ def _why_left_out(found: Case, row: Case, checked: Checked[Any]) -> str:
 
 
 def write_cases(
-    table: CaseTable, cases: Sequence[Case], base: Path, left_out: Sequence[str] = (), *, with_targets: bool = True
+    table: CaseTable,
+    cases: Sequence[Case],
+    base: Path,
+    remarks: Sequence[Mapping[str, str]] = (),
+    *,
+    with_targets: bool = True,
 ) -> CaseFile:
     """Declare some of a dataset's cases.
 
@@ -111,7 +145,7 @@ def write_cases(
         table: the dataset.
         cases: the cases, each with its declared patient and split, if any.
         base: the folder from which the paths start.
-        left_out: for each case, its cell in the column of that name.
+        remarks: for each case, its cells in the columns that say how it is used, such as `LEFT_OUT`.
         with_targets: whether to copy the columns of classes from the dataset's tables.
 
     Raises:
@@ -119,10 +153,8 @@ def write_cases(
     """
     classes = _ClassCells(table, with_targets=with_targets)
     records = []
-    for case, reason in zip_longest(cases, left_out, fillvalue=""):
-        assert isinstance(case, Case)
-        common = classes.of(case) | classes.cells_of_draw(case) | _identity(case, base)
-        common[case_columns.LEFT_OUT] = str(reason)
+    for case, own in zip(cases, remarks or [{}] * len(cases), strict=True):
+        common = classes.of(case) | classes.cells_of_draw(case) | _identity(case, base) | dict(own)
         records += [common | files for files in _files(case, base)]
     used = {name for record in records for name, cell in record.items() if cell not in ("", LABEL_MAP)}
     *first, last = [name for name in CASE_COLUMNS if name in used or name not in _IF_FILLED]

@@ -9,10 +9,11 @@ import pytest
 from tests.unit.cli.invoking import data
 from tests.unit.imaging.datasets.classified_sites import pictures, table
 from tests.unit.imaging.datasets.documented_forms import FORMS
+from tests.unit.imaging.datasets.paired_files import lay_out
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets import Exclusion, Selection
+from fedward_imaging.datasets import Exclusion, Selection, explain
 from fedward_imaging.datasets.opening import case_reader, open_dataset
 from fedward_imaging.datasets.views import read_column
 from fedward_imaging.datasets.writing import case_file_of
@@ -82,9 +83,9 @@ def study(tmp_path):
     return table(root, "\n".join(["image,patient,dx", *rows]))
 
 
-def written_rows(root):
+def written_rows(root, *options):
     """Write the table with the command, declare it as the command says, and return its rows by case."""
-    result = data("check", root, "--target", "dx", "--cases", root.parent / "table.csv")
+    result = data("check", root, *(options or ("--target", "dx")), "--cases", root.parent / "table.csv")
     (root / "dataset.json").write_text(result.stderr[result.stderr.index("{") :])
     rows = csv.DictReader((root.parent / "table.csv").read_text("utf-8-sig").splitlines())
     return {row["case"].removeprefix("'"): row for row in rows}
@@ -187,7 +188,7 @@ def test_the_file_keeps_the_columns_that_decide_who_is_drawn_together(tmp_path, 
     assert bool(before.drawn_with) == (heading == "lesion_id")
     assert after.drawn_with == before.drawn_with
     assert [each.split for each in after.cases] == [each.split for each in before.cases]
-    assert read_column(after.dataset.table, Selection().data, heading)[0][names[1]] == cells[1]
+    assert read_column(after.dataset.table, Selection().data, heading)[0][names[-1]] == cells[-1]
 
 
 def test_a_suspected_column_does_not_replace_the_names_of_the_cases(tmp_path):
@@ -241,3 +242,123 @@ def test_a_split_json_that_the_file_overrules_gets_a_warning(study):
     (study / "split.json").write_text(json.dumps({"test": ["005.png", "006.png"]}))
 
     assert warned_about(study, Code.SPLIT_NOT_APPLIED) == [("006",)]
+
+
+def save(root, rows):
+    with (root / "cases.csv").open("w", newline="") as file:
+        writer = csv.DictWriter(file, list(rows[0]))
+        writer.writeheader()
+        writer.writerows(rows)
+
+
+def groups_in(rows, column):
+    return {frozenset(name for name in rows if rows[name][column] == row[column]) for row in rows.values()}
+
+
+def test_the_file_shows_the_suspected_patients_and_the_draw_but_declares_neither(tmp_path):
+    root = lay_out(tmp_path / "study", "images/P{p}_{n}.png", "masks/P{p}_{n}.png")
+    drawn = {each.case.name: f"(drawn for {each.split})" for each in check(root, None).cases}
+    rows = written_rows(root, "--threads", "1")
+    assert groups_in(rows, "suspected_patient") == {
+        frozenset({f"P{p}_{2 * p}", f"P{p}_{2 * p + 1}"}) for p in range(5, 11)
+    }
+    assert {name: row["drawn"] for name, row in rows.items()} == drawn
+
+    save(root, list(rows.values()))
+    assert {(case.patient == case.name, case.split) for case in check(root, None).dataset.declared()} == {
+        (True, "undecided")
+    }
+    (root / "dataset.json").write_text('{"scanNames": "images"}')
+    assert {case.split for case in check(root, None).dataset.declared()} == {"undecided"}
+
+
+def test_the_file_of_a_dataset_with_large_suspects_settles_its_refusal(tmp_path):
+    root = lay_out(tmp_path / "study", "x/ann_{n}.png|x/bob_{n}.png", "y/ann_{n}.png|y/bob_{n}.png")
+    rows = written_rows(root, "--threads", "1")
+    assert sorted(map(len, groups_in(rows, "suspected_patient"))) == [12, 12]
+    assert "drawn" not in rows["ann_10"]
+
+    save(root, list(rows.values()))
+    with pytest.raises(RefusedError, match="oneCasePerPatient"):
+        check(root, None)
+    save(root, [row | {"patient": row["suspected_patient"]} for row in rows.values()])
+    assert len({each.patient for each in check(root, None).cases}) == 2
+
+
+@pytest.mark.parametrize(
+    ("scans", "masks", "files", "assumed"),
+    [
+        ("S{p}/{n}.png|2019/a{n}.png", "S{p}/{n}_roi.png|2019/a{n}_roi.png", {}, "patientFolder"),
+        ("x/{n}.png", "y/{n}.png", {"train.txt": "10.png\n11.png", "test.txt": "11.png\n12.png"}, "splitFrom"),
+        ("x/{n}.png|normal/a{n}.png", "y/{n}.png", {"dataset.json": '{"missingMasks": "empty"}'}, "scanPath"),
+    ],
+)
+def test_the_file_of_a_refused_dataset_says_what_it_assumes(tmp_path, scans, masks, files, assumed):
+    root = lay_out(tmp_path / "study", scans, masks)
+    for name, text in files.items():
+        (root / name).write_text(text)
+    result = data("check", root, "--cases", tmp_path / "table.csv")
+    rows = csv.DictReader((tmp_path / "table.csv").read_text("utf-8-sig").splitlines())
+    assert result.exit_code == 1
+    assert f'assumes {{"{assumed}"' in result.stderr
+    assert len(list(rows)) == 12 * len(masks.split("|"))
+
+
+@pytest.mark.parametrize("patient", ["new", "P9"])
+def test_a_correction_that_another_table_would_undo_is_refused(tmp_path, patient):
+    root = lay_out(tmp_path / "study", "images/s{n}.png", "masks/s{n}.png")
+    table(root, "image,patient\n" + "".join(f"s{n}.png,P{n // 2}\n" for n in range(10, 22)))
+    rows = written_rows(root, "--threads", "1")
+    rows["s10"]["patient"] = patient
+    save(root, list(rows.values()))
+    with pytest.raises(RefusedError, match="another table") as refused:
+        check(root, None)
+    assert "P5 for s10 and s11" in explain(refused.value)
+    assert "s10" not in str(refused.value)
+
+    (root / "labels.csv").unlink()
+    assert [each.patient for each in check(root, None).cases][:2] == [patient, "P5"]
+
+
+@pytest.fixture
+def channel_rows(tmp_path):
+    """The rows of a declared table with two channels for each case, and no patients."""
+    declare_by_file(tmp_path, check(FORMS["nnunet"].write(tmp_path), None))
+    return list(csv.DictReader((tmp_path / "cases.csv").read_text("utf-8-sig").splitlines()))
+
+
+@pytest.mark.parametrize("row", [0, 1])
+def test_one_row_of_a_case_gives_its_patient_and_split(tmp_path, channel_rows, row):
+    channel_rows[row] |= {"patient": "Weber", "split": "test"}
+    save(tmp_path, channel_rows)
+    cases = open_dataset(tmp_path, Selection.for_check()).declared()
+    assert (len(cases), cases[0].patient, cases[0].split, len(cases[0].files)) == (6, "Weber", "test", 3)
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        [("P01", "Weber"), ("P01", "Okafor")],
+        [("baseline", "Weber"), ("baseline", ""), ("baseline", "Okafor"), ("baseline", "")],
+    ],
+)
+def test_patients_that_would_cut_a_case_in_two_are_refused(tmp_path, channel_rows, cells):
+    for row, (case, patient) in zip(channel_rows, cells, strict=False):
+        row.update(case=case, patient=patient)
+    save(tmp_path, channel_rows)
+    with pytest.raises(RefusedError, match="different patients in line 2, 3"):
+        open_dataset(tmp_path, Selection.for_check())
+
+
+def test_a_lone_folder_is_not_the_class_instead_of_a_table(tmp_path):
+    names = [letter * 4 for letter in "abcdefgh"]
+    pictures(tmp_path, [f"data/final/{name}.png" for name in names])
+    assert len(check(tmp_path).used) == 8
+
+    rows = [f"{name},https://example.org/{number}.jpg,{number % 2}" for number, name in enumerate(names)]
+    (tmp_path / "lesions.csv").write_text("\n".join(["md5hash,url,dx", *rows]))
+    with pytest.raises(RefusedError, match="only class") as refused:
+        check(tmp_path)
+    assert '"scanColumn": "md5hash"' in explain(refused.value)
+    declare(tmp_path, classFolders=["final"])
+    assert len(check(tmp_path).used) == 8
