@@ -49,8 +49,9 @@ The API server keeps the defaults with which it first stored a policy, so the ch
 {{- define "fedward.policy.choices" -}}
 Choose how the patients of {{ join ", " . }} are protected. Add one of these lines under policy.privacy, or under a dataset's own privacy:
 
-  patientBudget: {epsilon: 8}
-    Training and scores get noise, which costs accuracy, and earlier training without noise has already spent any budget.
+  patientBudget: {epsilon: 3}
+    Every hospital in a job with this dataset then trains and scores with noise, which costs all of them accuracy.
+    Earlier training without noise has already spent any budget.
 
   exactResults: true
     Models and scores leave without noise, so you rely on their recipients not to work out facts about single patients.

@@ -13,7 +13,7 @@ from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, KindUnknow
 from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
 from fedward_cli.cluster.pod_security import examine_pod_security
 from fedward_cli.cluster.prometheus import examine_monitoring
-from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.api.policy import NOISE_FOR_ALL, SitePolicySpec
 from fedward_operator.diagnosis import (
     CHECKED,
     HUB_OPERATOR,
@@ -97,6 +97,8 @@ def _rules_in_force(objects: list[Manifest]) -> Iterator[str]:
             continue  # its condition Ready reports that
         for dataset in policy.datasets:
             yield f"rules for {dataset.name} at {found['metadata']['name']}: {describe_rules(policy, dataset.name)}"
+            if policy.for_dataset(dataset.name).privacy.patient_budget:
+                yield f"note: {dataset.name} has a patientBudget. {NOISE_FOR_ALL}"
 
 
 def _examine_policies(objects: list[Manifest], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:

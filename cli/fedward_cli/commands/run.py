@@ -189,6 +189,7 @@ def plan(
         _show_plan_of_hub(source, namespace, width)
         return
     from fedward_cli.jobs.automatic import configure_job
+    from fedward_cli.jobs.default_policy import forecast
     from fedward_cli.jobs.lost_parts import lost_parts
     from fedward_cli.local.plan import caveats, plan_document, plan_summary
     from fedward_cli.local.request import Request
@@ -208,7 +209,8 @@ def plan(
         targets=targets or (),
         lesion=lesion,
     )
-    job = configure_job(request.job(), warn)
+    given = request.job()
+    job = configure_job(given, warn)
     for line in job.site_data.inventory if job.site_data else ():
         warn(line)
     if width and not job.needs_hub:
@@ -218,6 +220,8 @@ def plan(
         for line in lost_parts(job.configuration.choices if job.configuration else ()):
             warn(f"note: {line}")
     for line in caveats(job):
+        warn(line)
+    for line in forecast(given, job.plan()) if job.has_own_folders and not job.needs_hub else ():
         warn(line)
 
 
@@ -253,8 +257,9 @@ def _show_plan_of_hub(name: Path | None, namespace: str, width: int | None) -> N
 def _save(job: JobFile, file: Path, *, has_own_policies: bool) -> None:
     from fedward_cli.jobs.automatic import configure_job
     from fedward_cli.jobs.portability import cluster_warnings
-    from fedward_cli.jobs.saving import configure_for_hub, save_job
+    from fedward_cli.jobs.saving import check_no_policy_is_lost, configure_for_hub, save_job
 
+    check_no_policy_is_lost(file)
     configured = configure_job(job, warn, runs_here=False) if has_own_policies else configure_for_hub(job, warn)
     typer.echo(save_job(configured, file))
     for warning in cluster_warnings(job):

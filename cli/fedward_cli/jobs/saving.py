@@ -5,19 +5,20 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from contextlib import suppress
 from pathlib import Path
 
 from fedward_autoconfig.classification.targets import is_only_alphabetical
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.default_policy import UNDER_DEFAULT, describe_changes, with_default_policy
 from fedward_cli.jobs.findings import in_full
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.jobs.portability import IMAGE_GUIDE
-from fedward_operator.api.policy import Privacy
 from fedward_operator.hub.planning import given_fields
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.parsing import yaml_text
 
 _MAX_ANNOTATION_BYTES = 200_000
 """The JSON size above which a job needs server-side apply.
@@ -34,17 +35,27 @@ def configure_for_hub(job: JobFile, say: Callable[[str], None]) -> JobFile:
     Raises:
         InputError: a site has no usable data, or the sites do not fit each other or the job.
     """
-    policies = {}
-    for site, policy in job.policies.items():
-        privacy = policy.spec.privacy.model_copy(update={"min_cases": Privacy().min_cases})
-        policies[site] = policy.model_copy(update={"spec": policy.spec.model_copy(update={"privacy": privacy})})
     try:
-        return configure_job(replace(job, policies=policies), say, runs_here=False)
+        configured = configure_job(with_default_policy(job), say, runs_here=False)
     except InputError as error:
         configured = configure_job(job, say, runs_here=False)
         for message in error.messages:
-            say(f"warning: under a hospital's default policy, {message}")
+            say(f"warning: {UNDER_DEFAULT}, {message}")
         return configured
+    with suppress(InputError):  # saving reports what is wrong with the job
+        say(describe_changes(configure_job(job, lambda _: None, runs_here=False).plan(), configured.plan()))
+    return configured
+
+
+def check_no_policy_is_lost(file: Path) -> None:
+    """Refuse to overwrite a file with policies, because a saved job never contains them."""
+    try:
+        documents = yaml_text.load_all(file.read_bytes()) if file.is_file() else ()
+        has_policies = any(isinstance(each, dict) and each.get("kind") == "SitePolicy" for each in documents)
+    except yaml_text.YamlError:
+        has_policies = b"SitePolicy" in file.read_bytes()
+    if has_policies:
+        raise InputError(f"--save {file}: this would delete the SitePolicies in that file; choose another name")
 
 
 def save_job(job: JobFile, file: Path) -> str:

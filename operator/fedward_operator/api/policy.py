@@ -24,6 +24,7 @@ from fedward_operator.api.common import (
 )
 from fedward_operator.api.inheritance import inherit
 from fedward_operator.api.job import ConfigMapName, Toleration
+from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
 from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name, SharedNoise
 from fedward_protocol.text import listed
@@ -38,9 +39,12 @@ MOST_WITH_STATISTICS = 16
 """The most datasets with `share: statistics`. With 512 labels each, more would fit neither status nor heartbeat."""
 TOO_MANY_STATISTICS = f"at most {MOST_WITH_STATISTICS} datasets can have share: statistics"
 UNKNOWN_SAME_PATIENTS = "samePatientsAs must name a dataset of this policy"
+NOISE_FOR_ALL = (
+    "Every hospital in a job with this dataset then trains and scores with noise, which costs all of them accuracy."
+)
+"""What one hospital's `patientBudget` means for the others."""
 CHOICES = {
-    "patientBudget: {epsilon: 8}": "Training and scores get noise, which costs accuracy, and earlier training without "
-    "noise has already spent any budget.",
+    "patientBudget: {epsilon: 3}": f"{NOISE_FOR_ALL} Earlier training without noise has already spent any budget.",
     "exactResults: true": "Models and scores leave without noise, so you rely on their recipients not to work out "
     "facts about single patients.",
 }
@@ -115,7 +119,7 @@ class Privacy(Resource):
         "many colluding sites",
     )
     min_cases: int = Field(
-        5,
+        USUAL_MIN_CASES,
         ge=0,
         description="A threshold on each released metric or count: none of fewer patients leaves. Comparing releases "
         "can still show one patient's score, unless they have noise. A dataset with fewer training patients takes no "
@@ -193,7 +197,7 @@ class Dataset(Resource):
     share: Literal["none", "name", "counts", "statistics"] = Field(
         "name",
         description="What the hub can see before a job requests the dataset: nothing, its name, also its number of "
-        "cases, or also the statistics that model.auto needs and warnings. These counts are exact, also under a "
+        "cases, or also warnings and the statistics from which model.auto plans. These counts are exact, also under a "
         "patientBudget. status.datasets[].shared shows them. Jobs can request the dataset by name in any case",
     )
     supplemental_groups: tuple[Annotated[int, Field(ge=1, lt=2**31)], ...] = Field(

@@ -5,6 +5,8 @@ This threshold on each released number prevents accidents. Comparing releases ca
 
 from __future__ import annotations
 
+USUAL_MIN_CASES = 5
+"""The `minCases` of a policy that does not set it."""
 FEWEST_CHANGES = 5
 """Counts of a whole dataset are renewed once its patients differ by this many, or by `minCases` if that is more."""
 

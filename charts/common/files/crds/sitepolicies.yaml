@@ -124,9 +124,9 @@ spec:
                     share:
                       type: string
                       description: 'What the hub can see before a job requests the dataset: nothing, its name, also its number
-                        of cases, or also the statistics that model.auto needs and warnings. These counts are exact, also
-                        under a patientBudget. status.datasets[].shared shows them. Jobs can request the dataset by name in
-                        any case'
+                        of cases, or also warnings and the statistics from which model.auto plans. These counts are exact,
+                        also under a patientBudget. status.datasets[].shared shows them. Jobs can request the dataset by name
+                        in any case'
                       default: name
                       enum:
                       - none
