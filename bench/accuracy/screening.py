@@ -62,7 +62,7 @@ def _write_job(root: Path, min_cases: int) -> Path:
     documents = [version | {"kind": "FederatedJob", "metadata": {"name": "screening"}, "spec": _SPEC}]
     for site in (*_TRAINING, *_EXTERNAL):
         policy = {
-            "datasets": [{"name": "slices", "volume": {"hostPath": {"path": str(root / site)}}}],
+            "datasets": [{"name": "slices", "volume": {"hostPath": {"path": str(root / site)}}, "share": "statistics"}],
             "privacy": {"exactResults": True, "minCases": min_cases},
         }
         documents.append(version | {"kind": "FederatedSite", "metadata": {"name": site}, "spec": {}})

@@ -19,11 +19,13 @@ from pydantic import ValidationError
 
 from fedward_autoconfig.estimate.choices import choose_from_estimate
 from fedward_autoconfig.inputs.combined_statistics import combine_statistics
+from fedward_autoconfig.inputs.silent_sites import SilentSites, explain_assumptions, stand_ins
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.tasks import rules_of
 from fedward_autoconfig.training.momentum import complete_algorithm
+from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Privacy, Training
 from fedward_protocol.tasks import TaskName, task_of_job
@@ -52,6 +54,7 @@ def configure(
     shares_machine: bool = False,
     cpu_sites: Collection[str] = (),
     earlier_scaling: Mapping[str, Any] | None = None,
+    silent_sites: SilentSites | None = None,
 ) -> Configuration:
     """Complete a job of a built-in task.
 
@@ -69,6 +72,7 @@ def configure(
         shares_machine: Whether all sites run on one machine, so that a round takes as long as all of them together.
         cpu_sites: The sites that are known to train on CPUs, for which the rounds' deadline must allow.
         earlier_scaling: The normalisation of each channel of `model.initial`, as `inherit` returns it.
+        silent_sites: The training sites that keep their statistics, each with its number of cases if it shares that.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -88,13 +92,19 @@ def configure(
         earlier_scaling=earlier_scaling,
     )
     _check(draft)
-    (draft.get("model") or {}).pop("auto", None)
-
-    pool = combine_statistics({name: draft.usable(site) for name, site in statistics.items()})
     built_in = task_of_job(task, has_targets=False)
+    assumed = stand_ins(draft, built_in, statistics, silent_sites or {})
+    (draft.get("model") or {}).pop("auto", None)
+    draft.site_sizes += tuple(SiteSize(each.statistics.patients, USUAL_MIN_CASES) for each in assumed.values())
+    cpu_sites = [assumed[site].name if site in assumed else site for site in cpu_sites]
+
+    sites = {**statistics, **{each.name: each.statistics for each in assumed.values()}}
+    pool = combine_statistics({name: draft.usable(site) for name, site in sites.items()})
     rules_of(built_in).configure(draft, pool, memory_gib)
     choose_from_estimate(draft, pool, built_in.name, shares_machine=shares_machine, cpu_sites=cpu_sites)
     complete_algorithm(draft)
+    if not statistics:
+        explain_assumptions(draft)
     return Configuration(draft.spec, tuple(draft.choices))
 
 

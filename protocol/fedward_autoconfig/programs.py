@@ -7,6 +7,7 @@ from typing import Any
 
 from fedward_autoconfig.inputs.channels import choose_modalities
 from fedward_autoconfig.inputs.combined_statistics import combine_statistics
+from fedward_autoconfig.inputs.silent_sites import SilentSites, check_program_names
 from fedward_autoconfig.job import Configuration
 from fedward_autoconfig.spec.draft import Draft
 from fedward_autoconfig.tasks import rules_of
@@ -17,15 +18,21 @@ from fedward_protocol.tasks import task_of_job
 _FIELDS = ("modalities", "regions", "targets")
 
 
-def configure_program(statistics: Mapping[str, Statistics], given: Mapping[str, Any]) -> Configuration:
+def configure_program(
+    statistics: Mapping[str, Statistics], given: Mapping[str, Any], silent: SilentSites | None = None
+) -> Configuration:
     """Fill in the channels and the regions or classes of a job that has its own training program.
 
     They are chosen from the sites' statistics as for a built-in task. The rest of the spec `given` stays as it is.
+    The `silent` sites train too, but share no statistics.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
     """
     draft = Draft(given, "quick")
+    check_program_names(draft, statistics, silent or {})
+    if silent and not statistics:
+        return Configuration(dict(given), ())
     pool = combine_statistics({name: draft.usable(site) for name, site in statistics.items()})
     choose_modalities(draft, pool, may_lack=bool(draft.get("training.channelDropout")))
     if draft.get("data.format") != UNLABELLED:

@@ -21,7 +21,8 @@ def test_an_automatic_job_starts_when_the_statistics_arrive_and_keeps_its_plan(f
     federation.start_site(north)
     defaults = {"batchSize": 1, "optimizer": {"lr": 1e-4}}
     federation.submit("brain", [north], model={"auto": {}}, rounds=None, training=defaults)
-    assert "set share: statistics" in federation.wait_for("brain", "Admitted", "False", "StatisticsMissing")["message"]
+    federation.wait_for("brain", "Admitted", "False", "StatisticsMissing")
+    wait_until("the remedy", lambda: "share: statistics" in federation.condition("brain", "Admitted")["message"])
 
     federation.change_policy(north, datasets=[POLICY["datasets"][0] | {"share": "statistics"}])
     found = statistics(labels=512, digits=20)
@@ -62,3 +63,20 @@ def test_an_automatic_job_starts_when_the_statistics_arrive_and_keeps_its_plan(f
     federation.hub.patch(f"{federated_jobs}/brain", {"metadata": {"finalizers": ["fedward.io/site-jobs"]}})
     federation.hub.request("DELETE", f"{federated_jobs}/brain")
     wait_until("the job is gone", lambda: not names(federation.hub, federated_jobs))
+
+
+def test_a_job_is_planned_without_statistics_once_it_has_the_fields_that_the_hub_names(federation):
+    north = federation.invite("north", POLICY)
+    federation.start_hub()
+    federation.start_site(north)
+    federation.submit("brain", [north], model={"auto": {}}, data={"dataset": "brats"}, rounds=None)
+    federation.wait_for("brain", "Admitted", "False", "StatisticsMissing")
+    wait_until("the fields are named", lambda: "scanSize" in federation.condition("brain", "Admitted")["message"])
+
+    auto = {"scanSize": [64, 64, 32], "scanSpacing": [1, 1, 2.5], "patients": {north: 40}}
+    changes = {"model": {"auto": auto}, "data": {"modalities": ["t2f"], "regions": {"tumour": ["oedema"]}}}
+    federation.hub.patch(f"{GROUP}/namespaces/{federation.namespace}/federatedjobs/brain", {"spec": changes})
+
+    federation.wait_for_site(state="Training")
+    chosen = {each["field"]: each["value"] for each in federation.get("brain")["status"]["choices"]}
+    assert json.loads(chosen["training.spacing"])[2] == 2.5

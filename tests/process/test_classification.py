@@ -45,6 +45,7 @@ def write_job(folder):
     documents = list(site_documents({name: folder / name for name in names}, "lesions"))
     for policy in documents[1::2]:
         policy["spec"]["keepModels"] = 1
+        policy["spec"]["datasets"][0]["share"] = "statistics"
         policy["spec"]["privacy"]["evaluation"] = {"subgroups": ["shape"]}
     spec = {"model": {"auto": {}}, "data": {"dataset": "lesions"}, "sites": {"names": names}}
     spec["data"]["validationFraction"] = 0.25  # north then has the 15 patients that calibrate a limit

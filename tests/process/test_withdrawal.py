@@ -61,7 +61,7 @@ def write_study(root):
         "evaluation": {"every": 20},
         "rounds": {"count": 20},
     }
-    datasets = [{"name": "data", "volume": {"hostPath": {"path": "north"}}}]
+    datasets = [{"name": "data", "volume": {"hostPath": {"path": "north"}}, "share": "statistics"}]
     privacy = {"exactResults": True, "minCases": 3}
     policy = {"datasets": datasets, "privacy": privacy, "keepCaseScores": True, "keepModels": 2}
     documents = [

@@ -26,6 +26,9 @@ UNVARIED = {
         "aggregation.weightExponent aggregation.serverMomentum aggregation.serverSchedule "
         "evaluation.direction evaluation.maxMetrics evaluation.noise evaluation.sampleFraction evaluation.early"
     ),
+    "They stand in for statistics that a site keeps, which tests/unit/operator/hub/test_silent_sites.py tries.": (
+        "model.auto.patients model.auto.scanSize model.auto.scanSpacing data.checkLabelsAt"
+    ),
     "They tune a rule, of whose kind the factor `rule` has one with its defaults.": (
         "aggregation.serverLearningRate aggregation.beta1 aggregation.beta2 aggregation.tau aggregation.trim "
         "aggregation.byzantine aggregation.keep"

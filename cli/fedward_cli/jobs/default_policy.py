@@ -23,7 +23,9 @@ def with_default_policy(job: JobFile) -> JobFile:
     policies = {}
     for site, policy in job.policies.items():
         privacy = policy.spec.privacy.model_copy(update={"min_cases": USUAL_MIN_CASES})
-        policies[site] = policy.model_copy(update={"spec": policy.spec.model_copy(update={"privacy": privacy})})
+        datasets = tuple(each.model_copy(update={"share": "statistics"}) for each in policy.spec.datasets)
+        spec = policy.spec.model_copy(update={"privacy": privacy, "datasets": datasets})
+        policies[site] = policy.model_copy(update={"spec": spec})
     return replace(job, policies=policies, has_own_folders=False)
 
 
@@ -38,7 +40,7 @@ def forecast(given: JobFile, local: Plan) -> Iterator[str]:
     yield describe_changes(local, plan)
     yield from (f"warning: {UNDER_DEFAULT}: {each}" for each in Outlook(plan, job.site_sizes()).warnings())
     if given.job.spec.model.auto:
-        yield "note: this plan needs share: statistics in each hospital's policy; the default shares only a name"
+        yield "note: a hub plans only from the hospitals that set share: statistics, which is not the default"
 
 
 def describe_changes(local: Plan, at_hospitals: Plan) -> str:

@@ -94,6 +94,27 @@ def check_labels(table: CaseTable, data: Data) -> None:
             raise RefusedError(Reason.LABEL_CONVENTION, ALL_REGIONS_UNDRAWN)
 
 
+def check_no_label_is_lost(table: CaseTable, data: Data) -> None:
+    """Refuse regions that leave out one of a dataset's labels, at a site of `data.checkLabelsAt`.
+
+    The hub receives the refusal's code, so only declarations decide it, and no patient's masks or files.
+
+    Raises:
+        RefusedError: LABEL_CONVENTION if a declared label is in no region, or the dataset declares none.
+    """
+    if table.format in RELEASES:
+        return  # the layout fixes the labels
+    declared = table.description.labels
+    if not declared:
+        cause = "the job's regions were chosen without this dataset, which does not declare its labels"
+        raise RefusedError(Reason.LABEL_CONVENTION, cause, 'list them under "labels" in dataset.json')
+    used = {label_name(name) for name in used_labels(declared, data)}
+    lost = [name for name in declared if label_name(name) not in used and name not in (IGNORE, *table.undrawn)]
+    if lost:
+        cause = f"the job's regions were chosen without this dataset, and lack its label {', '.join(lost[:10])}"
+        raise RefusedError(Reason.LABEL_CONVENTION, cause, "ask for a job that names what to segment in data.regions")
+
+
 def used_labels(labels: Labels, data: Data) -> set[str]:
     """Return the labels that are part of any of the job's regions."""
     return {name for names in _region_labels(labels, data, may_list=False) for name in names}

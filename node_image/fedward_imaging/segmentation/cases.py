@@ -22,7 +22,14 @@ from fedward_imaging.datasets import CaseTable, Selection
 from fedward_imaging.datasets.checking import Scan, without_contacts
 from fedward_imaging.datasets.job_cases import JobCases, Listed, cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.regions import check_labels, region_codes, region_names, undrawn_regions, used_labels
+from fedward_imaging.datasets.regions import (
+    check_labels,
+    check_no_label_is_lost,
+    region_codes,
+    region_names,
+    undrawn_regions,
+    used_labels,
+)
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.scores import is_in_pixels
 from fedward_imaging.segmentation.specification import is_softmax, volume_patch
@@ -62,6 +69,7 @@ def load_cases(
     *,
     is_external: bool = False,
     min_cases: int = 0,
+    site: str | None = None,
 ) -> JobCases[Item]:
     """Check and preprocess the cases of all folders; each folder is divided by itself.
 
@@ -73,7 +81,7 @@ def load_cases(
     prepared = PreparedCases(
         plan, cache_folder, segmentation_footprint, partial(_prepare, plan), partial(_wrap, plan), len(folders)
     )
-    check = partial(check_labels, data=plan.data)
+    check = partial(_check_labels, plan=plan, site=site)
     selection = Selection.for_job(plan, is_external=is_external, min_cases=min_cases)
     splits = [cases_of_job(prepared.load(open_dataset(root, selection), threads, check)) for root in folders]
     prepared.warn_of_uncached()
@@ -93,6 +101,16 @@ def load_cases(
         skipped_patients=sum(split.skipped_patients for split in splits),
         set_aside_patients=sum(split.set_aside_patients for split in splits),
     )
+
+
+def _check_labels(table: CaseTable, plan: Plan, site: str | None) -> None:
+    if site in (plan.data.check_labels_at or ()):
+        check_no_label_is_lost(table, plan.data)
+        # Otherwise one patient's overlapping masks would stop the site, and no noise covers that.
+        if plan.training.differential_privacy and is_softmax(plan) and table.overlapping and plan.data.region_names[1:]:
+            detail = "the dataset's labels can overlap; set training.activation to sigmoid"
+            raise RefusedError(Reason.LABEL_CONVENTION, detail)
+    check_labels(table, plan.data)
 
 
 def label_parts(scan: Scan, table: CaseTable, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
+from fedward_autoconfig.inputs.silent_sites import PATIENTS
 from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
 from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
@@ -36,9 +37,11 @@ from fedward_operator.hub.numbering import Numbering, compare_numberings
 from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (
     FieldError,
+    StatisticsMissingError,
     UnresolvableError,
     code_of,
     configured,
+    described_sites,
     given_fields,
     resolve,
     selected_sites,
@@ -208,7 +211,7 @@ class Planner:
             if job.spec.model.auto and skewed:
                 # Their statistics would shape a plan that they may never train.
                 return Problem(reasons.VERSION_SKEW, ". ".join(skewed)[:2048])
-            shared = shared_data(spec.data.dataset, heartbeats)
+            shared = shared_data(spec.data.dataset, heartbeats, described_sites(spec, sites))
             if job.spec.model.auto and (missing := shared.missing()):
                 return missing
             with_gpu = sites_with_gpu(spec, heartbeats, {})
@@ -221,7 +224,14 @@ class Planner:
             sizes = with_earlier_splits(shared_sizes(statistics, of_all_sites.min_cases), earlier)
             on_cpus = heartbeats.keys() - with_gpu
             job, choices = configured(
-                job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier, sizes=sizes, cpu_sites=on_cpus
+                job,
+                statistics,
+                has_gpu=has_gpu,
+                versions=versions,
+                earlier=earlier,
+                sizes=sizes,
+                cpu_sites=on_cpus,
+                silent=shared.silent,
             )
             trainers = _trainers(heartbeats.values())
             code = await self._code(owner, spec)
@@ -229,7 +239,8 @@ class Planner:
             plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers, capabilities)
             check_substitutes(given, plan, earlier)
         except UnresolvableError as error:
-            return Problem(reasons.SPEC_INVALID, str(error)[:2048])
+            reason = reasons.STATISTICS_MISSING if isinstance(error, StatisticsMissingError) else reasons.SPEC_INVALID
+            return Problem(reason, str(error)[:2048])
         numberings = {site: Numbering.of_statistics(each) for site, each in statistics.items()}
         mismatches = list(compare_numberings(plan, numberings))
         lack = lack_of_findings(plan.training_sites, statistics, plan.data) if plan.rounds.count else ""
@@ -249,6 +260,7 @@ class Planner:
             files["outlook.json"] = json.dumps(rows)
         warnings = (*outlook.warnings(), *cautions(given, plan, earlier, shared.statistics.values()), *mismatches)
         doubts = [each.text for each in warnings]
+        doubts += [each.warning.text for each in choices if each.warning and each.field == PATIENTS]
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
         if doubts:

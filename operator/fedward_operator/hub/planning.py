@@ -12,6 +12,7 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
+from fedward_autoconfig.inputs.silent_sites import FieldsNeededError, SilentSites
 from fedward_autoconfig.small_sites import SiteSize
 from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.spec.draft import Effort
@@ -23,6 +24,7 @@ from fedward_operator.hub.split_choice import choose_split
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.classifier import architecture_of
+from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import (
     Ancestor,
@@ -71,6 +73,10 @@ class UnresolvableError(ValueError):
         super().__init__("; ".join(str(finding) for finding in findings))
 
 
+class StatisticsMissingError(UnresolvableError):
+    """An automatic job needs further fields, or else the statistics of sites that keep them."""
+
+
 def show_path(path: FieldPath) -> str:
     """Format a path: `spec.sites.names[0]`."""
     text = ""
@@ -115,6 +121,7 @@ def configured(
     sizes: Mapping[str, SiteSize] | None = None,
     shares_machine: bool = False,
     cpu_sites: Collection[str] = (),
+    silent: SilentSites | None = None,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Add what a job inherits from `model.initial`, replace `model.auto`, and return the reason for each new field.
 
@@ -129,6 +136,7 @@ def configured(
         sizes: the size and the `minCases` of each site.
         shares_machine: whether all sites run on one machine.
         cpu_sites: the sites that are known to train on CPUs, for which the rounds' deadline must allow.
+        silent: the sites whose policy keeps their statistics, each with its number of cases if it shares that.
 
     Raises:
         UnresolvableError: the datasets do not fit each other, or the fields that are set.
@@ -139,7 +147,8 @@ def configured(
     capabilities = Capabilities.of_sites(versions)
 
     sizes = sizes or {}
-    min_cases = {site: size.min_cases for site, size in sizes.items()}
+    silent = silent or {}
+    min_cases = dict.fromkeys(silent, USUAL_MIN_CASES) | {site: size.min_cases for site, size in sizes.items()}
     job, split_choices = choose_split(job, min_cases, earlier, capabilities)
     job, inherited = _inherit_settings(job, earlier, training_statistics, capabilities)
     _check_capabilities(job.spec, capabilities)
@@ -165,10 +174,13 @@ def configured(
             site_sizes=[sizes[site] for site in training_sites(sizes, job.spec.evaluation)],
             shares_machine=shares_machine,
             cpu_sites=cpu_sites,
+            silent_sites={site: silent[site] for site in training_sites(silent, job.spec.evaluation)},
         )
         if "aggregation" in automatic.spec:  # where no rule has chosen an algorithm, the given fields imply it
             automatic.spec["aggregation"].setdefault("algorithm", job.spec.aggregation.algorithm)
         spec = FederatedJobSpec.model_validate(automatic.spec)
+    except FieldsNeededError as error:
+        raise StatisticsMissingError(FieldError(("spec", "model", "auto"), str(error))) from error
     except ConfigurationError as error:
         raise UnresolvableError(FieldError(("spec", "model", "auto"), str(error))) from error
     except ValidationError as error:
@@ -180,6 +192,20 @@ def configured(
     if findings := _field_errors(evaluation_rules.channel_conflicts(spec, statistics)):
         raise UnresolvableError(*findings)
     return job.model_copy(update={"spec": spec}), (*inherited.choices, *split_choices, *automatic.choices)
+
+
+def described_sites(spec: FederatedJobSpec, sites: Collection[str]) -> Collection[str]:
+    """Return those of a job's `sites` whose size it states in `model.auto.patients`.
+
+    Raises:
+        UnresolvableError: that field names another site.
+    """
+    described = (spec.model.auto and spec.model.auto.patients) or {}
+    for name in described:
+        if name not in sites:
+            text = f'"{name}" is not one of the job\'s sites{_suggest(name, dict.fromkeys(sites))}'
+            raise UnresolvableError(FieldError(("spec", "model", "auto", "patients"), text))
+    return described.keys()
 
 
 def without_automatic_test(job: FederatedJob, sites: Collection[str], earlier: EarlierModel | None) -> FederatedJob:

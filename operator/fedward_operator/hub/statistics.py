@@ -10,6 +10,7 @@ from difflib import get_close_matches
 from pydantic import TypeAdapter, ValidationError
 
 from fedward_autoconfig.inputs.channels import are_shared
+from fedward_autoconfig.inputs.silent_sites import STATE_SIZE
 from fedward_operator import reasons
 from fedward_operator.api.job.status import MOST_DATA_WARNINGS
 from fedward_operator.api.site import PublishedDataset
@@ -33,13 +34,15 @@ _UNREADABLE = "this hub cannot read the statistics, so upgrade the hub"
 class SharedData:
     """What the sites have shared about one dataset: `statistics`, `warnings` and `min_cases`, each by site.
 
-    For a site whose statistics are missing, `remedies` says how to get them.
+    The `silent` sites have chosen to share no statistics, and at most their number of cases. For any other site
+    without statistics, `remedies` says how to get them.
     """
 
     statistics: dict[str, Statistics] = field(default_factory=dict)
     warnings: dict[str, Mapping[str, int]] = field(default_factory=dict)
     remedies: dict[str, str] = field(default_factory=dict)
     min_cases: dict[str, int] = field(default_factory=dict)
+    silent: dict[str, int | None] = field(default_factory=dict)
 
     def missing(self) -> Problem | None:
         """Return which sites' statistics a job with `model.auto` waits for, with remedies; None if none are missing."""
@@ -49,9 +52,7 @@ class SharedData:
         for site, remedy in self.remedies.items():
             sites_by_remedy.setdefault(remedy, []).append(site)
         texts = "; ".join(f"{', '.join(sites)}: {remedy}" for remedy, sites in sites_by_remedy.items())
-        return Problem(
-            reasons.STATISTICS_MISSING, f"model.auto is waiting for dataset statistics from every site. {texts}"
-        )
+        return Problem(reasons.STATISTICS_MISSING, f"model.auto is waiting for what these sites share. {texts}")
 
     def summary(self, *, targets: Collection[str] = (), channels: Sequence[str] = ()) -> str | None:
         """Return one line that lists how the sites' data differ, and how often each warning occurs at each site.
@@ -106,12 +107,24 @@ class SharedData:
         return differences, counts
 
 
-def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> SharedData:
-    """Collect the statistics and warnings about a dataset from each site's last heartbeat to the hub."""
+def shared_data(
+    dataset: str, heartbeats: Mapping[str, Heartbeat | None], described: Collection[str] = ()
+) -> SharedData:
+    """Collect the statistics and warnings about a dataset from each site's last heartbeat to the hub.
+
+    The job has `described` some sites in `model.auto.patients`, and so expects even an unlisted dataset there.
+    """
     shared = SharedData()
     for site, heartbeat in heartbeats.items():
+        if heartbeat is None:
+            shared.remedies[site] = "connect the site"
+            continue
         found = _published(dataset, heartbeat)
-        if isinstance(found, str):
+        if found is None and (dataset in heartbeat.offer.datasets or site in described):
+            shared.silent[site] = (heartbeat.offer.cases or {}).get(dataset)
+        elif found is None:
+            shared.remedies[site] = _explain_unlisted(dataset, heartbeat.offer.datasets)
+        elif isinstance(found, str):
             shared.remedies[site] = found
         elif (statistics := unpack_statistics(found.statistics)) is None:
             shared.remedies[site] = _UNREADABLE
@@ -122,23 +135,21 @@ def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> Sha
     return shared
 
 
-def _published(dataset: str, heartbeat: Heartbeat | None) -> PublishedDataset | str:
-    """Return the statistics that a site publishes for a dataset or, if there are none, a text on how to get them."""
-    opt_in = f'set share: statistics for the dataset "{dataset}" in the SitePolicy'
-    if heartbeat is None:
-        return f"connect the site, and {opt_in}"
+def _explain_unlisted(dataset: str, offered: Sequence[str]) -> str:
+    remedy = f'add the dataset "{dataset}" to the SitePolicy'
+    if offered:
+        closest_first = get_close_matches(dataset, offered, n=len(offered), cutoff=0)
+        remedy = f"correct data.dataset to one of the offered datasets ({listed(closest_first)}), or {remedy}"
+    return f"{remedy}. If it is there with share: none, {STATE_SIZE}"
+
+
+def _published(dataset: str, heartbeat: Heartbeat) -> PublishedDataset | str | None:
+    """Return the statistics that a site publishes for a dataset, or why they have not come; None if none will."""
     try:
         found = _PUBLISHED.validate_json(heartbeat.statistics or "{}").get(dataset)
     except ValidationError:
         return _UNREADABLE
-    offered = heartbeat.offer.datasets
-    if found is None and offered and dataset not in offered:
-        # A dataset with share: none is not listed, so the name may still be right.
-        closest_first = get_close_matches(dataset, offered, n=len(offered), cutoff=0)
-        return f"correct data.dataset to one of the offered datasets ({listed(closest_first)}), or {opt_in}"
-    if found is None:
-        return opt_in
-    if found.statistics:
+    if found is None or found.statistics:
         return found
     if found.min_cases > 1:
         # The site shares no count below its minCases, so the hub cannot distinguish the two causes.

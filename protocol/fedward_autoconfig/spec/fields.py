@@ -42,7 +42,15 @@ NETWORK_ARGUMENTS = frozenset(
 """The keys of `model.network.args` that the configuration rules may read or set. A user's job may have any key."""
 
 _SHARED_SECTIONS = ("aggregation", "data", "evaluation", "privacy", "seed", "study", "training", "transport")
-_ONLY_IN_JOBS = ("model.auto", "rounds.deadline", "rounds.grace", "rounds.minSites")
+_ONLY_IN_JOBS = (
+    "model.auto",
+    "model.auto.patients",
+    "model.auto.scanSize",
+    "model.auto.scanSpacing",
+    "rounds.deadline",
+    "rounds.grace",
+    "rounds.minSites",
+)
 _ONLY_IN_PLANS = ("model.bundle.files", "model.script.files", "rounds.deadlineS", "rounds.graceS")
 
 

@@ -243,6 +243,18 @@ class Data(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    check_labels_at: (
+        Annotated[
+            tuple[Name, ...],
+            Field(
+                max_length=256,
+                description="Sites that stop unless they declare their labels, and each is part of a region. "
+                "model.auto names those that share no statistics, so that none of their labels is lost",
+            ),
+            AppliesTo(SEGMENTATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
     @property
     def classifies_patients(self) -> bool:

@@ -129,6 +129,7 @@ EFFECTS: Mapping[str, Effect] = {
     "data.smallestSizes": _PREDICTION,
     "data.classLevel": Effect(Disclosure.ANY, prediction=True, outputs=True),
     "data.labelValues": _TRAINING,
+    "data.checkLabelsAt": _OF_THE_RUN,
     "training.localEpochs": _TRAINING,
     "training.localSteps": _TRAINING,
     "training.proximal": _TRAINING,

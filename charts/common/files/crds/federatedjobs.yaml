@@ -94,6 +94,31 @@ spec:
                         type: string
                         description: Memory that a training step may use, on the GPU if there is one; 8Gi if left out
                         pattern: ^[0-9]{1,12}(\.[0-9]{1,3})?(m|k|Ki|M|Mi|G|Gi|T|Ti)?$
+                      patients:
+                        type: object
+                        description: The rough number of patients at each site that shares no statistics. If left out, its
+                          number of cases or else the other sites give it
+                        maxProperties: 256
+                        x-kubernetes-preserve-unknown-fields: true
+                      scanSize:
+                        type: array
+                        description: The voxels of a typical scan along each axis, which are needed if no site shares statistics
+                        minItems: 2
+                        maxItems: 3
+                        items:
+                          type: integer
+                          minimum: 1
+                          maximum: 100000
+                      scanSpacing:
+                        type: array
+                        description: The size of those voxels in millimetres; leave it out for 2D images without a spacing
+                        minItems: 2
+                        maxItems: 3
+                        items:
+                          type: number
+                          maximum: 1000
+                          minimum: 0
+                          exclusiveMinimum: true
                   network:
                     type: object
                     description: A network, by name
@@ -425,6 +450,15 @@ spec:
                       has those of model.initial. Task: segmentation. Your own MONAI bundle ignores it'
                     maxProperties: 256
                     x-kubernetes-preserve-unknown-fields: true
+                  checkLabelsAt:
+                    type: array
+                    description: 'Sites that stop unless they declare their labels, and each is part of a region. model.auto
+                      names those that share no statistics, so that none of their labels is lost. Task: segmentation. Your
+                      own MONAI bundle ignores it'
+                    maxItems: 256
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
               sites:
                 type: object
                 description: Participating sites
@@ -1925,32 +1959,33 @@ spec:
             && (!has(self.spec.data.classLevel) || self.spec.data.classLevel == oldSelf.spec.data.classLevel)) && (has(self.spec.data.positiveShares)
             == has(oldSelf.spec.data.positiveShares) && (!has(self.spec.data.positiveShares) || self.spec.data.positiveShares
             == oldSelf.spec.data.positiveShares)) && (has(self.spec.data.smallestSizes) == has(oldSelf.spec.data.smallestSizes)
-            && (!has(self.spec.data.smallestSizes) || self.spec.data.smallestSizes == oldSelf.spec.data.smallestSizes))))
-            && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites))
-            && (has(self.spec.study) == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study))
-            && (has(self.spec.seed) == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed))
-            && (has(self.spec.training) == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs)
-            == has(oldSelf.spec.training.localEpochs) ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs
-            == oldSelf.spec.training.localEpochs : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs
-            == 2 : oldSelf.spec.training.localEpochs == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps)
-            && (!has(self.spec.training.localSteps) || self.spec.training.localSteps == oldSelf.spec.training.localSteps))
-            && (has(self.spec.training.proximal) == has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal)
-            || self.spec.training.proximal == oldSelf.spec.training.proximal : !has(self.spec.model.auto) && (has(self.spec.training.proximal)
-            ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal == 0.0)) && (has(self.spec.training.batchSize)
-            == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize) || self.spec.training.batchSize ==
-            oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize) ? self.spec.training.batchSize
-            == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer) == has(oldSelf.spec.training.optimizer)
-            && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name) == has(oldSelf.spec.training.optimizer.name)
-            ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name == oldSelf.spec.training.optimizer.name
-            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name) ? self.spec.training.optimizer.name ==
-            "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr) == has(oldSelf.spec.training.optimizer.lr)
-            ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr == oldSelf.spec.training.optimizer.lr
-            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ? self.spec.training.optimizer.lr == 0.0001
-            : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay) == has(oldSelf.spec.training.optimizer.weightDecay)
-            ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay == oldSelf.spec.training.optimizer.weightDecay
-            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay) ? self.spec.training.optimizer.weightDecay
-            == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule) ==
-            has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
+            && (!has(self.spec.data.smallestSizes) || self.spec.data.smallestSizes == oldSelf.spec.data.smallestSizes)) &&
+            (has(self.spec.data.checkLabelsAt) == has(oldSelf.spec.data.checkLabelsAt) && (!has(self.spec.data.checkLabelsAt)
+            || self.spec.data.checkLabelsAt == oldSelf.spec.data.checkLabelsAt)))) && (has(self.spec.sites) == has(oldSelf.spec.sites)
+            && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study) == has(oldSelf.spec.study)
+            && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed) == has(oldSelf.spec.seed)
+            && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training) == has(oldSelf.spec.training)
+            && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
+            ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs
+            : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs
+            == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)
+            || self.spec.training.localSteps == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) ==
+            has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal
+            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal
+            == 0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
+            || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
+            ? self.spec.training.batchSize == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer)
+            == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)
+            == has(oldSelf.spec.training.optimizer.name) ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name
+            == oldSelf.spec.training.optimizer.name : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name)
+            ? self.spec.training.optimizer.name == "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr)
+            == has(oldSelf.spec.training.optimizer.lr) ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr
+            == oldSelf.spec.training.optimizer.lr : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ?
+            self.spec.training.optimizer.lr == 0.0001 : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay)
+            == has(oldSelf.spec.training.optimizer.weightDecay) ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay
+            == oldSelf.spec.training.optimizer.weightDecay : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay)
+            ? self.spec.training.optimizer.weightDecay == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule)
+            == has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
             == oldSelf.spec.training.optimizer.schedule : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.schedule)
             ? self.spec.training.optimizer.schedule == "constant" : oldSelf.spec.training.optimizer.schedule == "constant"))))
             && (has(self.spec.training.loss) == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss

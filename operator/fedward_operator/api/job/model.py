@@ -31,6 +31,27 @@ class Auto(Resource):
     memory: Quantity | None = Field(
         None, description="Memory that a training step may use, on the GPU if there is one; 8Gi if left out"
     )
+    patients: dict[Name, Annotated[int, Field(ge=1, le=10_000_000)]] | None = Field(
+        None,
+        max_length=256,
+        exclude_if=is_unset,
+        description="The rough number of patients at each site that shares no statistics. If left out, its number of "
+        "cases or else the other sites give it",
+    )
+    scan_size: tuple[Annotated[int, Field(ge=1, le=100_000)], ...] | None = Field(
+        None,
+        min_length=2,
+        max_length=3,
+        exclude_if=is_unset,
+        description="The voxels of a typical scan along each axis, which are needed if no site shares statistics",
+    )
+    scan_spacing: tuple[Annotated[float, Field(gt=0, le=1000)], ...] | None = Field(
+        None,
+        min_length=2,
+        max_length=3,
+        exclude_if=is_unset,
+        description="The size of those voxels in millimetres; leave it out for 2D images without a spacing",
+    )
 
     @field_validator("memory")
     @classmethod

@@ -106,7 +106,9 @@ def test_settings_without_effect_on_a_bundle_are_noted_and_left_out_of_its_plan(
     output = capsys.readouterr()
     training = yaml.safe_load(output.out)["plan"]["training"]
     assert (training["localSteps"], {"optimizer", "patch", "loss"} & training.keys()) == (7, set())
-    assert output.err == "note: spec.training.optimizer has no effect; the bundle's configuration decides\n"
+    ineffective, of_policies = output.err.splitlines()
+    assert ineffective == "note: spec.training.optimizer has no effect; the bundle's configuration decides"
+    assert of_policies.endswith("no setting changes")
 
 
 def test_the_report_of_a_run_is_regenerated(tmp_path, monkeypatch):

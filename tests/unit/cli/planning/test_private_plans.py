@@ -58,7 +58,8 @@ def write_nnunet(folder, cases=4, **declared):
 def configured(folder, training=PRIVATE, privacy=None, **data):
     spec = {"model": {"auto": {"effort": "quick"}}, "data": {"dataset": "data", **data}, "training": training}
     privacy = {"exactResults": True, "minCases": 0} | (privacy or {})
-    policy = {"privacy": privacy, "datasets": [{"name": "data", "volume": {"hostPath": {"path": str(folder)}}}]}
+    dataset = {"name": "data", "volume": {"hostPath": {"path": str(folder)}}, "share": "statistics"}
+    policy = {"privacy": privacy, "datasets": [dataset]}
     documents = [
         {"apiVersion": "fedward.io/v1alpha1", "kind": kind, "metadata": {"name": "north"}, "spec": content}
         for kind, content in (("FederatedJob", spec | {"sites": {"names": ["north"]}}), ("SitePolicy", policy))

@@ -39,7 +39,7 @@ def job_at(root, sites, *overrides):
     job = {"model": {"auto": {}}, "data": {"dataset": "data", "testFraction": 0.2}, "sites": {"names": sites}}
     resources = [("FederatedJob", "job", job)]
     for site in sites:
-        dataset = {"name": "data", "volume": {"hostPath": {"path": site}}}
+        dataset = {"name": "data", "volume": {"hostPath": {"path": site}}, "share": "statistics"}
         resources.append(("SitePolicy", site, {"datasets": [dataset], "privacy": {"exactResults": True}}))
     documents = [
         {"apiVersion": "fedward.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec}

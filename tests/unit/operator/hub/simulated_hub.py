@@ -86,9 +86,9 @@ class Hub:
         self.caches.jobs.put(stored({"metadata": metadata, "spec": document, "status": status}))
 
 
-def join(hub, site, published=None, gpus=0, version=VERSION, cpu_fallback=None):
+def join(hub, site, published=None, gpus=0, version=VERSION, cpu_fallback=None, **offer):
     """Add a site whose last heartbeat is long ago, so that jobs are planned and then wait."""
-    annotations = {"fedward.io/offer": json.dumps({"gpus": gpus, "version": version})}
+    annotations = {"fedward.io/offer": json.dumps({"gpus": gpus, "version": version, **offer})}
     if cpu_fallback is not None:
         annotations["fedward.io/cpu-fallback"] = json.dumps(cpu_fallback)
     if published is not None:

@@ -80,8 +80,8 @@ AUTOMATIC = {"model": {"auto": {}}, "rounds": {}}
 @pytest.mark.parametrize(
     ("published", "remedy"),
     [
-        (None, 'east: set share: statistics for the dataset "brats"'),
-        ({}, 'east: set share: statistics for the dataset "brats"'),
+        (None, 'east: add the dataset "brats" to the SitePolicy'),
+        ({}, 'east: add the dataset "brats" to the SitePolicy'),
         ({"brats": {}}, "east: the dataset inspection has not produced statistics yet"),
         ({"brats": {"minCases": 5}}, "east: either the dataset has fewer usable patients than its minCases of 5"),
         ({"brats": {"statistics": "damaged"}}, "east: this hub cannot read"),
