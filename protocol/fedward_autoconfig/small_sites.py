@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from statistics import NormalDist
 
@@ -67,16 +67,6 @@ class SiteSize:
         while most < _MAX_LACKING and not suffices(most):
             most *= 2
         return bisect_left(range(most), True, key=suffices)
-
-
-def chance_of_validation(sites: Iterable[SiteSize], data: Data, *, has_noise: bool) -> float:
-    """Return the probability that at least one of these training sites releases validation scores."""
-    chance_of_none = 1.0
-    for site in sites:
-        sizes = site.sizes(data)
-        if sizes.training >= site.smallest_group:
-            chance_of_none *= 1 - chance_of_scores(site, Split.VALIDATION, sizes.validation, data, has_noise=has_noise)
-    return 1 - chance_of_none
 
 
 def chance_of_scores(site: SiteSize, split: Split, group: int, data: Data, *, has_noise: bool) -> float:

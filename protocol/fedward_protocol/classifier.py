@@ -116,6 +116,11 @@ def rounds_per_penalty(rounds: int, penalties: Sequence[float]) -> int:
     return max(1, rounds // len(penalties))
 
 
+def middle_stage(penalties: int) -> int:
+    """Return the position of the middle one of so many penalties, counted from 1."""
+    return (penalties + 1) // 2
+
+
 def fallback_round(plan: Plan) -> int | None:
     """Return the round whose model is final if no validation score selects one; None if that is the last round.
 
@@ -124,8 +129,7 @@ def fallback_round(plan: Plan) -> int | None:
     penalties = plan.training.penalties or ()
     if not has_exact_head(plan) or len(penalties) < 2:
         return None
-    stages = (len(penalties) + 1) // 2
-    middle = max(stages * rounds_per_penalty(plan.rounds.count, penalties), FIRST_STEP)
+    middle = max(middle_stage(len(penalties)) * rounds_per_penalty(plan.rounds.count, penalties), FIRST_STEP)
     return middle if middle < plan.rounds.count else None
 
 

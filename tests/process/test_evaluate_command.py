@@ -148,7 +148,7 @@ def test_a_classifiers_evaluation_has_the_notes_of_its_prediction(tmp_path, lesi
     for number in range(4):
         write(east / f"images/p{number}.png", (np.indices((24, 24))[0] // (number + 1) % 2 * 200).astype(np.uint8))
     options = {"targets": ["diagnosis"], "lesion": lesion, "effort": "quick", "rounds": 3, "quiet": True}
-    run = api.run(sites={"north": north}, out=tmp_path / "run", **options)
+    run = api.run(sites={"north": north}, out=tmp_path / "run", settings={"training.penalties": [1]}, **options)
 
     tested = api.evaluate(run, east, out=tmp_path / "out", quiet=True)
     predicted = api.predict(run, east / "images", masks=lesion and east / "masks", out=tmp_path / "classes", quiet=True)

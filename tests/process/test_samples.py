@@ -58,6 +58,7 @@ def test_a_classifier_gets_its_roc_curve_from_all_patients(tmp_path):
     published_backbone()
     write_pictures(tmp_path / "north", 24, np.random.default_rng(0))
     small = ("--set=training.patch=[28, 28]", "--set=model.network.args.depth=2")
-    result, _ = run_with_samples(tmp_path, "log_loss", "--target=lesion", "--rounds=8", *small)
+    short = ("--rounds=8", "--set=training.penalties=[30]")
+    result, _ = run_with_samples(tmp_path, "log_loss", "--target=lesion", *short, *small)
     assert [each.split for each in result.roc] == ["validation"]
     assert {each.cases for each in result.scores if each.metric == "auc"} == {12}

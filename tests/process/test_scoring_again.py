@@ -92,6 +92,7 @@ def test_a_classifier_of_grey_pictures_is_scored_in_grey_and_at_its_threshold(tm
         Image.fromarray(tinted.astype(np.uint8)).save(file)
     north, south = (f"--site={name}={tmp_path / name}" for name in ("north", "south"))
     small = ("--rounds=6", "--set=training.patch=[56, 42]", "--set=model.network.args.depth=2")
+    small += ("--set=training.penalties=[1]",)
     printed = fedward("run", north, south, "--target=diagnosis", "--effort=quick", *small, "--out", tmp_path / "first")
     first = read_result(tmp_path / "first")
 

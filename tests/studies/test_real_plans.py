@@ -28,6 +28,8 @@ DATASETS = {
     "vessels": None,
 }
 """The folders in FEDWARD_TEST_DATA, each with the column to classify by, or None to segment."""
+LISTED_CLASSES = {"skin": ["akiec", "bcc", "bkl", "df", "mel", "nv", "vasc"]}
+"""The classes of the datasets in which some site has too few patients to name one."""
 
 FEW_SITES = ("head-neck", "hippocampus", "vessels")
 """The datasets with fewer than the three sites that a secure sum needs."""
@@ -49,11 +51,8 @@ MAY_DIFFER = {
     "noise": ("privacy.filters*", *_RECIPE),
     "private": (*_NOISY_SCORES, "data.validationFraction", *_RECIPE),
 }
-_HEAD_WITHOUT_SCORES = ("training.penalties", "rounds.count")
-"""Without validation scores, a linear head fits one penalty instead of choosing among several."""
 ALSO_DIFFERS = {
     ("head-neck", "private"): ("training.normalization.*",),  # ε does not cover the statistics behind a CT window
-    ("skin", "policy"): ("data.targets.0.classes",),  # no site has enough patients to name the class df
 }
 CLASSIFIED = [name for name, target in DATASETS.items() if target]
 REFUSED = {*((name, "secure") for name in FEW_SITES), *((name, "noise") for name in CLASSIFIED)}
@@ -88,7 +87,7 @@ def plan(tmp_path_factory):
         sites = sites_in(dataset)
         settings = {"model.auto": {"effort": "quick"}, "data.dataset": "real", "sites.names": list(sites)}
         if target := DATASETS[dataset]:
-            settings["data.targets"] = [{"name": target}]
+            settings["data.targets"] = [{"name": target, "classes": LISTED_CLASSES.get(dataset)}]
         settings |= PROTECTIONS.get(protection, {})
         min_cases = MIN_CASES if protection == "policy" else 0
         file = write_job(tmp_path_factory.mktemp("plan") / "job.yaml", settings, sites, min_cases=min_cases)
@@ -102,8 +101,6 @@ def plan(tmp_path_factory):
 def test_a_protection_changes_only_its_own_fields(plan, dataset, protection):
     plain, protected = plan(dataset, "open"), plan(dataset, protection)
     patterns = MAY_DIFFER[protection] + ALSO_DIFFERS.get((dataset, protection), ())
-    if DATASETS[dataset] and protection == "policy":
-        patterns += _HEAD_WITHOUT_SCORES
 
     unexpected = {}
     for path in plain.keys() | protected.keys():

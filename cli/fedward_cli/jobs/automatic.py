@@ -52,6 +52,7 @@ from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
+from fedward_protocol.text import listed
 
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """The fields of a job's spec that are not part of its plan, and so may change between the attempts of a run."""
@@ -266,6 +267,9 @@ def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str]
     """Turn each multi-label column of the label table into one binary classification target for each label.
 
     Such a column lists several medical findings in one cell.
+
+    Raises:
+        InputError: no site may name one of the findings.
     """
     spec = _fields(job.job)
     given = {class_name(target["name"]): target for target in spec.get("data", {}).get("targets", ())}
@@ -273,6 +277,12 @@ def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str]
     if not (lists and found.targets()):  # statistics have only the targets with classes
         return job
     names = [name for name in found.targets() if class_name(name) not in lists]
+    known = set(map(class_name, names))
+    if sites := [site for site, own in found.unnamed_findings.items() if not known.issuperset(map(class_name, own))]:
+        raise InputError(
+            f"some findings have too few patients at {listed(sites)} for their names to be shared, and the model "
+            f"would lack them; name each finding to learn in data.targets, or with --target FINDING={ABSENT},{PRESENT}"
+        )
     say(visible(f"the column lists several findings per case, so each finding becomes a target: {', '.join(names)}"))
     targets = [given.get(class_name(name), {"name": name, "classes": [ABSENT, PRESENT]}) for name in names]
     return job.with_spec(spec | {"data": spec["data"] | {"targets": targets}})
@@ -361,10 +371,13 @@ def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
     given = _planned_fields(job.job)
     count = job.job.spec.rounds.count
     if not stored.is_for(given) and count and read_closed(out):
+        # The run may have got more rounds than it was given, so that its linear head converges.
+        asks_for_more = count > stored.given.get("rounds", {}).get("count", count)
+        planned = max(count, stored.spec["rounds"]["count"]) if asks_for_more else count
         stored = Configuration(
             schema_version=stored.schema_version,
             given=_with_rounds(stored.given, count),
-            spec=_with_rounds(stored.spec, count),
+            spec=_with_rounds(stored.spec, planned),
             choices=tuple(each for each in stored.choices if each.field != "rounds.count"),
             lacks_weights=stored.lacks_weights,
         )

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.classes import FEWEST_PATIENTS
 from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Code, Finding, SiteFinding
 from fedward_protocol.text import listed
 
@@ -41,6 +42,17 @@ def across_sites(
             is_fact = all(known.issuperset(surveys[site].class_patients) for site in finding.finding.sites)
         reviewed.append(finding.changed(severity="note") if is_fact else finding)
     return [*reviewed, *_rare_everywhere(classes, training)] if training else reviewed
+
+
+def with_names_of_others(statistics: Statistics, own: Survey, training: Collection[Survey]) -> Statistics:
+    """Mark a site's targets as fully named if the `training` sites name all of its classes.
+
+    A hub cannot know that, so this is only for the user's own folders.
+    """
+    named = {key for each in training for key in _named(each)}
+    incomplete = {target for target, _ in own.class_patients.keys() - named}
+    fully_named = tuple(each.name for each in statistics.targets if class_name(each.name) not in incomplete)
+    return statistics.model_copy(update={"fully_named_targets": fully_named})
 
 
 def _job_classes(surveys: Mapping[str, Survey], wanted: Wanted) -> dict[_Key, str]:

@@ -90,6 +90,8 @@ class SiteData:
     """The cases of all splits at each site with `data.fitSplit`, whose test need not have the job's fraction."""
     with_small_class: dict[str, frozenset[str]] = field(default_factory=dict)
     """The held-out splits of each site in which a class has fewer than `minCases` patients."""
+    unnamed_findings: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The findings of a column of lists that are too rare to be named, by site. They are never stored."""
 
     def before_split(self, test_fraction: float | None) -> dict[str, Statistics]:
         """Return the statistics with counts that include the job's test cases and patients, as on a hub."""
@@ -102,7 +104,9 @@ class SiteData:
                 counts = {"cases": round(site.cases / kept), "patients": round(site.patients / kept)}
             # Otherwise the test cases would look like cases of a withheld class.
             targets = tuple(_scaled(target, counts["cases"] / max(1, site.cases)) for target in site.targets)
-            whole[name] = site.model_copy(update={**counts, "targets": targets})
+            # The rounded counts need no longer add up.
+            fully_named = tuple(target.name for target in site.targets if site.names_all_classes(target))
+            whole[name] = site.model_copy(update={**counts, "targets": targets, "fully_named_targets": fully_named})
         return whole
 
     def targets(self) -> list[str]:

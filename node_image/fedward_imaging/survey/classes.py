@@ -11,7 +11,7 @@ from fedward_imaging.datasets import Case, CaseTable
 from fedward_imaging.datasets.opening import with_common_patients
 from fedward_protocol.datasets.classes import PRESENT, class_name
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.datasets.statistics import ClassStatistics, TargetStatistics
+from fedward_protocol.datasets.statistics import ClassStatistics, Statistics, TargetStatistics
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.text import listed
 
@@ -78,6 +78,19 @@ def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> t
     return tuple(_target(name, members, min_cases) for name in targets)
 
 
+def with_fully_named_targets(statistics: Statistics, members: Members) -> Statistics:
+    """Mark the targets whose counts leave out only cases without a class, so that the hub misses no class there.
+
+    The counts already show that cases are left out. This adds one bit, whichever and however many classes are rare.
+    """
+    fully_named = []
+    for target in statistics.targets:
+        has_all = len(target.classes) == len(_by_class(target.name, members))
+        if has_all and not statistics.names_all_classes(target):
+            fully_named.append(target.name)
+    return statistics.model_copy(update={"fully_named_targets": tuple(fully_named)})
+
+
 def patients_by_class(targets: Sequence[str], members: Members) -> dict[tuple[str, str], int]:
     """Return the number of patients by target and class, both as `class_name` spells them. It must stay at the site."""
     return {
@@ -103,7 +116,7 @@ def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> I
             yield SiteFinding.of(Code.CLASS_TINY, len(tiny), message, remedy, _cases_of(tiny, groups))
         if withheld:
             message = f'classes of "{target}" have so few patients that their names are not shared outside the site'
-            remedy = "Check their spelling. A job uses them only if another site has them, or data.targets names them."
+            remedy = "Check their spelling. A job may then have to list its classes in data.targets."
             yield SiteFinding.of(Code.LABEL_NAME_WITHHELD, len(withheld), message, remedy, _cases_of(withheld, groups))
 
 

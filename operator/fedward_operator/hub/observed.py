@@ -168,10 +168,9 @@ class Observed:
 
     @property
     def rounds(self) -> int:
-        """The number of rounds; 0 until `model.auto` has chosen it."""
-        if self.spec.rounds.count is not None:
-            return self.spec.rounds.count
-        return self.notes.rounds if self.sites is not None else 0
+        """The number of rounds; 0 until `model.auto` has chosen it. It may also raise a linear head's."""
+        planned = self.notes.rounds if self.sites is not None and self.spec.model.auto else 0
+        return planned or self.spec.rounds.count or 0
 
 
 @dataclass(frozen=True, slots=True)

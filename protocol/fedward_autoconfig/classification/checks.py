@@ -22,7 +22,7 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
     if job.training.penalties and isinstance(job.aggregation, FedAvgM | FedAdam | FedYogi):
         yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
     if job.training.penalties and 0 < job.rounds < FIRST_STEP:
-        yield "rounds.count", f"a linear head takes its first step in round {FIRST_STEP}; give 20 for each penalty"
+        yield "rounds.count", f"a linear head takes its first step in round {FIRST_STEP}; raise it"
     private = job.training.differential_privacy
     centering_rounds = len(private.centering_steps) if private else 0
     if 0 < job.rounds <= centering_rounds:

@@ -28,7 +28,6 @@ from fedward_autoconfig.inputs.channels import (
     earlier_normalization,
 )
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.small_sites import chance_of_validation
 from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 from fedward_autoconfig.training.methods import complete_batch_norms
 from fedward_autoconfig.training.momentum import choose_momentum
@@ -43,8 +42,10 @@ from fedward_protocol.classifier import (
     Architecture,
     case_features,
     logit_counts,
+    middle_stage,
     refusal_of_privacy,
     refusal_of_volumes,
+    rounds_per_penalty,
 )
 from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.patient_split import estimate_training
@@ -56,12 +57,6 @@ from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.tasks import CLASSIFICATION
 
-_TOO_SHORT_FOR_A_HEAD = doubt(
-    f"a classifier that begins with fewer than {FIRST_STEP} rounds is fine-tuned, even if you add rounds later, "
-    "whereas a longer job trains only a linear head",
-    f"to try that method, start a new run with at least {FIRST_STEP} rounds",
-)
-"""The reason by which stored choices are known to have changed the method for the sake of a short run."""
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
 
@@ -75,8 +70,9 @@ multi-level features, the penalties grow like the number of features.
 _MAX_PENALTY = 1000
 """The limit of `training.penalties`, which only a few cases reach."""
 _ROUNDS_PER_PENALTY = 20
-_RELIABLE_VALIDATION = 0.9
-"""The least probability of a released validation score with which a linear head tries several penalties."""
+"""The rounds that a penalty needs if the fit continues from that of a stronger one."""
+_ROUNDS_TO_CONVERGE = 60
+"""The rounds in which a linear head converges from zero. The biases of rare classes are the last to settle."""
 _MAX_HEAD_BYTES = 50e6
 """The largest multi-level head that is chosen, with its solver's memory. It travels both ways in every round."""
 
@@ -115,7 +111,8 @@ def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
     """
     choose_classes(draft, pool)
-    choose_decision_weights(draft, pool)
+    if not _is_cut_short(draft):  # weights would turn unfitted probabilities into rare diagnoses
+        choose_decision_weights(draft, pool)
     channels = _choose_channels(draft, pool)
     samples = draft.training_samples(pool.sites.values())
     if backbone := draft.network.whole_backbone:
@@ -242,7 +239,6 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
     draft.choose("model.network.name", DEFAULT_CLASSIFIER.name, reason)
     weights = DEFAULT_CLASSIFIER.required_weights
     draft.choose("model.network.pretrained", weights.name, weights.credit())
-    warning = None
     if draft.is_private:
         blocks, reason = (
             0,
@@ -251,10 +247,6 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
                 "pretraining"
             ),
         )
-    elif draft.is_quick and 0 < (draft.get("rounds.count") or 0) < FIRST_STEP and not draft.get("training.penalties"):
-        blocks = _TRAINED_BLOCKS
-        reason = f"a linear head would learn nothing before round {FIRST_STEP}, so the last blocks are fine-tuned"
-        warning = _TOO_SHORT_FOR_A_HEAD
     elif draft.is_quick or draft.get("training.penalties"):
         blocks, reason = (
             0,
@@ -263,8 +255,6 @@ def _choose_network(draft: Draft, pool: CombinedStatistics) -> Architecture:
     else:
         blocks, reason = _TRAINED_BLOCKS, "the last blocks are fine-tuned, and the others stay frozen"
     draft.choose("model.network.args.trained_blocks", blocks, reason)
-    if warning:
-        draft.warn("model.network.args.trained_blocks", warning)
     if pool.dimensions == 3:
         coarsest = max(range(3), key=lambda axis: (pool.spacing[axis], axis))
         axis = coarsest if pool.spacing[coarsest] > 1.5 * pool.spacing[2] else 2
@@ -337,40 +327,51 @@ def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int
         unit = "patients"
         samples = [estimate_training(site.patients, draft.held_out) for site in pool.sites.values()]
     given_rounds = draft.get("rounds.count")
-    count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
+    if given_rounds and given_rounds < _ROUNDS_TO_CONVERGE and not draft.get("training.penalties"):
+        given_rounds = _lengthen_fit(draft, given_rounds)
+    count = min(_PENALTIES, given_rounds // _ROUNDS_PER_PENALTY) if given_rounds else _PENALTIES
+    if middle_stage(count) * _ROUNDS_PER_PENALTY < _ROUNDS_TO_CONVERGE:
+        count = 1  # the middle penalty would not converge, and it is final if no validation score selects another
     reason = f"L2 penalties to try for about {sum(samples):,} training {unit}; validation selects the best"
-    if not _can_count_on_validation(draft):
-        # The aggregator would fall back to the middle penalty, so the other ones would only cost rounds.
-        count = 1
-        reason = (
-            "a single moderate L2 penalty, because the sites may be too small to share the validation scores needed "
-            "to tune it"
-        )
     widening = _case_features(draft) / _case_features(draft, multi_level=False)
     scale = min(widening * _STRONGEST_PENALTY / sum(samples), _MAX_PENALTY)
     strongest = round(2 * math.log10(scale)) - (_PENALTIES - count) // 2
     penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
     penalties = draft.choose("training.penalties", penalties, reason)
-    reason = f"{_ROUNDS_PER_PENALTY} rounds per penalty match a fit on pooled data; each round sends one gradient"
-    rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
-    rounds_per_penalty = max(1, rounds // len(penalties))
-    every = draft.choose("evaluation.every", rounds_per_penalty, "once per penalty, at the end of its fit")
+    needed = max(_ROUNDS_PER_PENALTY, math.ceil(_ROUNDS_TO_CONVERGE / middle_stage(len(penalties))))
+    reason = f"{needed} rounds per penalty match a fit on pooled data; each round sends one gradient"
+    rounds = draft.choose("rounds.count", needed * len(penalties), reason)
+    stage_rounds = rounds_per_penalty(rounds, penalties)
+    every = draft.choose("evaluation.every", stage_rounds, "once per penalty, at the end of its fit")
     if classifies_patients and every < FIRST_STEP:
         draft.choose("evaluation.metric", "auc", "by the patients' log loss, a head could win before its first step")
     elif draft.get("evaluation.noise") is None:  # the log loss is unbounded, so it cannot leave with noise
         reason = "with few patients, log loss selects the penalty more reliably than AUC"
         draft.choose("evaluation.metric", "log_loss", reason)
-    patient_rounds = max(2 * rounds_per_penalty, FIRST_STEP)
+    patient_rounds = max(2 * stage_rounds, FIRST_STEP)
     patience = max(2, math.ceil(patient_rounds / every))
     draft.choose("rounds.patience", patience, "training stops early once two penalties in a row bring no improvement")
+    if _is_cut_short(draft):
+        statement = f"the linear head may not converge in {rounds} rounds, so its decisions can be far off"
+        draft.warn("rounds.patience", doubt(statement, f"set rounds.count to {needed * len(penalties)}"))
 
 
-def _can_count_on_validation(draft: Draft) -> bool:
-    if not draft.site_sizes:
-        return True
-    data = Data.model_validate(draft.get("data"))
-    has_noise = draft.get("evaluation.noise") is not None
-    return chance_of_validation(draft.site_sizes, data, has_noise=has_noise) >= _RELIABLE_VALIDATION
+def _lengthen_fit(draft: Draft, given_rounds: int) -> int:
+    """Raise `rounds.count` to what a linear head needs, and return it. Its rounds take no time beside its features."""
+    reason = f"a linear head does not converge in the {given_rounds} rounds that were given"
+    draft.overwrite("rounds.count", _ROUNDS_TO_CONVERGE, reason)
+    statement = f"the job takes {_ROUNDS_TO_CONVERGE} short rounds, because {reason}"
+    draft.warn("rounds.count", doubt(statement, "to stop sooner all the same, also set training.penalties"))
+    return _ROUNDS_TO_CONVERGE
+
+
+def _is_cut_short(draft: Draft) -> bool:
+    """Return whether the job's own penalties and rounds end the fit of a linear head before it converges."""
+    penalties = draft.get("training.penalties")
+    rounds = draft.get("rounds.count")
+    if not (penalties and rounds):
+        return False
+    return bool(middle_stage(len(penalties)) * rounds_per_penalty(rounds, penalties) < _ROUNDS_TO_CONVERGE)
 
 
 def _choose_private_head(draft: Draft, samples: list[int]) -> None:
@@ -455,8 +456,7 @@ def _choose_equal_steps(draft: Draft, pool: CombinedStatistics, samples: list[in
         return
     epoch_steps = [math.ceil(count / batch_size) for count in samples]
     epochs = _epochs_for(_MIN_WHOLE_BACKBONE_STEPS, epoch_steps)
-    targets = [each["name"] for each in draft.get("data.targets")]
-    if steps := equalising_steps(pool, targets, [epochs * each for each in epoch_steps]):
+    if steps := equalising_steps(draft, pool, [epochs * each for each in epoch_steps]):
         reason = "the same at every site, so that the classes of the large sites do not dominate"
         draft.choose("training.localSteps", steps, reason)
 

@@ -19,7 +19,11 @@ _POSITIVE = re.compile(r"(yes|true|y|pos|positive|present|abnormal|malignant|can
 
 
 def choose_classes(draft: Draft, pool: CombinedStatistics) -> None:
-    """Complete `data.targets` with the classes of all sites, where the job lists none."""
+    """Complete `data.targets` with the classes of all sites, where the job lists none.
+
+    Raises:
+        ConfigurationError: the sites' statistics do not show all classes, or these do not fit each other.
+    """
     targets = draft.get("data.targets")
     if not targets:
         raise ConfigurationError("classification needs the column to predict; name it with --target or data.targets")
@@ -62,6 +66,7 @@ def _classes_at_sites(name: str, pool: CombinedStatistics) -> list[str]:
     """Return the classes of the target `name` at all sites, each in the spelling of the largest site that has it."""
     found: dict[str, str] = {}
     by_site: dict[str, set[str]] = {}
+    with_unnamed = []
     for site, statistics in pool.sites.items():
         target = statistics.target(name)
         if target is None:
@@ -73,6 +78,8 @@ def _classes_at_sites(name: str, pool: CombinedStatistics) -> list[str]:
         for each in target.classes:
             found.setdefault(class_name(each.name), each.name)
         by_site[site] = {class_name(each.name) for each in target.classes}
+        if not statistics.names_all_classes(target):
+            with_unnamed.append(site)
     _check_common_spelling(name, by_site, found)
     if len(found) < 2:
         raise ConfigurationError(
@@ -81,6 +88,13 @@ def _classes_at_sites(name: str, pool: CombinedStatistics) -> list[str]:
         )
     if len(found) > MOST_CLASSES:
         raise ConfigurationError(f"{name} has {len(found)} classes, but the limit is {MOST_CLASSES}; merge some")
+    if with_unnamed:
+        # Asking a site whether its rare classes are among the others' would show their names, one job at a time.
+        raise ConfigurationError(
+            f"{name} may have classes with too few patients at {show_names(sorted(with_unnamed))} for their names to "
+            "be shared, and the model would lack them; list all classes to learn in data.targets[].classes, or with "
+            f"--target {name}=A,B,C. The shared ones are: {show_names(_ordered(found.values()), MOST_CLASSES)}"
+        )
     return list(found.values())
 
 

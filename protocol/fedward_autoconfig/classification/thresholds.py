@@ -9,13 +9,13 @@ it was fitted to. The mean of a patient's logits keeps that offset.
 
 from __future__ import annotations
 
+from fedward_autoconfig.classification.class_counts import pooled_cases
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.classifier import rounds_per_penalty
-from fedward_protocol.datasets.classes import class_name
 
 _MAX_UNCOUNTED = 0.1
-"""A share is known if the cases of a withheld class could enlarge the rarer class by at most this fraction."""
+"""A share is known if the sites that count no classes could enlarge the rarer class by at most this fraction."""
 _ROUNDS_TO_CALIBRATE = 20
 """The rounds in which a head's bias reaches the classes' shares. After half as many, all cases can lie on one side."""
 
@@ -34,7 +34,9 @@ def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
     for target in draft.get("data.targets"):
         if len(target["classes"]) != 2 or target.get("threshold") is not None:
             continue
-        if cases := _known_cases(pool, target["name"], target["classes"]):
+        cases = pooled_cases(draft, pool, target)
+        uncounted = sum(site.cases for site in pool.sites.values() if site.target(target["name"]) is None)
+        if min(cases) > 0 and uncounted <= _MAX_UNCOUNTED * min(cases):
             shares[target["name"]] = threshold_for(*cases)
     if shares:
         reason = "the positive class's share of the cases; set it to {} to let the validation patients choose"
@@ -55,29 +57,9 @@ def _follows_pooled_shares(draft: Draft) -> bool:
     return bool(min(rounds, draft.get("evaluation.every")) >= _ROUNDS_TO_CALIBRATE)
 
 
-def threshold_for(negatives: int, positives: int) -> float:
+def threshold_for(negatives: float, positives: float) -> float:
     """Return the share of the positive cases, rounded so that the share of the rarer class has two digits."""
     rarer = float(f"{min(negatives, positives) / (negatives + positives):.2g}")
     if positives <= negatives:
         return rarer
     return round(1 - rarer, 12)
-
-
-def _known_cases(pool: CombinedStatistics, target: str, classes: list[str]) -> tuple[int, int] | None:
-    """Return the numbers of negative and of positive cases at all sites, or None if too many are withheld."""
-    negatives = 0
-    positives = 0
-    uncounted = 0
-    for site in pool.sites.values():
-        found = site.target(target)
-        counts = {class_name(counted.name): counted.cases for counted in found.classes} if found else {}
-        negative, positive = (counts.get(class_name(name)) for name in classes)
-        negatives += negative or 0
-        positives += positive or 0
-        if negative is None or positive is None:
-            # Any case outside the site's counts may have the class whose count is missing.
-            uncounted += site.cases - sum(filter(None, counts.values()))
-    rarer = min(negatives, positives)
-    if rarer == 0 or uncounted > _MAX_UNCOUNTED * rarer:
-        return None
-    return negatives, positives

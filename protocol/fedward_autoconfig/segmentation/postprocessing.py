@@ -33,8 +33,11 @@ def _is_always_one_piece(names: Sequence[str], pool: CombinedStatistics) -> bool
     for site in pool.sites.values():
         wanted = matching_labels(names, {label.name for label in site.labels})
         labels = [label for label in site.labels if label.name in wanted and label.drawn and label.cases != 0]
-        # Two labels of one piece each need not touch.
-        if len(labels) > 1 or not all(label.one_piece for label in labels):
-            return False
-        cases += sum(label.cases or 0 for label in labels)
+        if len(labels) > 1:
+            return False  # two labels of one piece each need not touch
+        # A site with too few patients to describe the label is no evidence against the other sites.
+        for label in (each for each in labels if each.is_described):
+            if not label.one_piece:
+                return False
+            cases += label.cases or site.cases  # a described label's count is withheld only if few patients lack it
     return cases >= _MIN_CASES

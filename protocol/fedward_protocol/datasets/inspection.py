@@ -39,7 +39,14 @@ NO_RECORD = "off"
 LONGEST_OPT_OUT_MESSAGE = 1000
 
 _LONGEST_REFUSAL = 500
-_LATER_FIELDS = ("targets", "incomplete_channels", "layers", "image_sizes", "whole_scan_channels")
+_LATER_FIELDS = (
+    "targets",
+    "incomplete_channels",
+    "layers",
+    "image_sizes",
+    "whole_scan_channels",
+    "fully_named_targets",
+)
 _FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _MAX_UNPACKED_BYTES = 1 << 19
 

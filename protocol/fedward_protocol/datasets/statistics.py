@@ -119,6 +119,12 @@ class Statistics(Frozen):
         exclude_if=lambda channels: not channels,
         description="Channels whose intensities are those of whole scans, because too few patients have a label",
     )
+    fully_named_targets: tuple[Annotated[str, Field(max_length=LONGEST_NAME)], ...] = Field(
+        default_factory=tuple,
+        max_length=MOST_TARGETS,
+        exclude_if=lambda targets: not targets,
+        description="Targets whose counts leave out cases, but only such without a class",
+    )
 
     def describes_foreground(self, channel: ChannelStatistics) -> bool:
         """Return whether a channel's intensities are known to be those within the labelled regions."""
@@ -148,6 +154,11 @@ class Statistics(Frozen):
     def target(self, name: str) -> TargetStatistics | None:
         """Return a target by any spelling of its name."""
         return next((target for target in self.targets if class_name(target.name) == class_name(name)), None)
+
+    def names_all_classes(self, target: TargetStatistics) -> bool:
+        """Return whether it is known that none of the target's classes is too rare at this site to be named."""
+        is_counted = sum(each.cases or 0 for each in target.classes) >= self.cases
+        return is_counted or target.name in self.fully_named_targets
 
 
 class DatasetSize(Frozen):

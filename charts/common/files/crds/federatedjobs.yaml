@@ -935,7 +935,8 @@ spec:
                 properties:
                   count:
                     type: integer
-                    description: Rounds to train; 0 only evaluates the model. Required without model.auto
+                    description: Rounds to train; 0 only evaluates the model. Required without model.auto, which raises it
+                      if a linear head would not converge
                     minimum: 0
                     maximum: 10000
                   patience:

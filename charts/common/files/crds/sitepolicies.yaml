@@ -1435,6 +1435,13 @@ spec:
                               items:
                                 type: string
                                 maxLength: 32
+                            fullyNamedTargets:
+                              type: array
+                              description: Targets whose counts leave out cases, but only such without a class
+                              maxItems: 32
+                              items:
+                                type: string
+                                maxLength: 64
                     lastStatistics:
                       type: object
                       description: What decides when statistics are renewed

@@ -71,7 +71,11 @@ class RoundsSpec(Resource):
     """Number and length of rounds."""
 
     count: int | None = Field(
-        None, ge=0, le=10_000, description="Rounds to train; 0 only evaluates the model. Required without model.auto"
+        None,
+        ge=0,
+        le=10_000,
+        description="Rounds to train; 0 only evaluates the model. Required without model.auto, which raises it if a "
+        "linear head would not converge",
     )
     patience: int | None = Field(
         None, ge=1, le=10_000, description="Stop early after this many evaluations without a better model"

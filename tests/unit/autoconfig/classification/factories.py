@@ -13,7 +13,8 @@ MOBILENET = {"network": {"name": "MobileNetV3"}}
 
 def hospital(*classes, shape=(300, 200), channels=(PICTURE,), **changes):
     counts = [{"name": name, "cases": 10} for name in classes or ("benign", "malignant")]
-    return site(shape, labels=(), channels=channels, targets=[{"name": "Diagnosis", "classes": counts}], **changes)
+    targets = [{"name": "Diagnosis", "classes": counts}]
+    return site(shape, labels=(), channels=channels, targets=targets, fully_named_targets=["Diagnosis"], **changes)
 
 
 def plan_for(*sites, has_gpu=False, data=None, min_cases=None, versions=(), **given):

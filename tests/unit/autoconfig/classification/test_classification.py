@@ -319,11 +319,6 @@ def test_filters_that_destroy_a_linear_head_are_refused_for_a_new_job(rule, is_r
     assert not is_rejected(tuned)
 
 
-@pytest.mark.parametrize(("rounds", "is_frozen"), [(1, False), (2, False), (3, True)])
-def test_rounds_that_are_too_few_for_a_linear_head_fine_tune(rounds, is_frozen):
-    assert architecture_of(plan_for(hospital(), rounds={"count": rounds}).model).is_frozen == is_frozen
-
-
 @pytest.mark.parametrize(
     ("shapes", "given", "side"),
     [

@@ -15,6 +15,10 @@ def with_cases(total=None, **counts):
     return site((300, 200), labels=(), channels=(PICTURE,), targets=targets, cases=total or sum(counts.values()))
 
 
+def listing(classes):
+    return {"targets": [{"name": "diagnosis", "classes": list(classes)}]}
+
+
 SKEWED = with_cases(a=810, b=50, c=10)
 WEIGHTS = {0: (1, 20, 80)}
 
@@ -27,18 +31,30 @@ def test_one_more_patient_does_not_show_in_the_weights():
     assert weights_by_target(plan_for(with_cases(a=810, b=51, c=10)).data) == WEIGHTS
 
 
-def test_a_withheld_count_is_estimated_and_an_unnamed_class_counts_like_the_rarest():
-    withheld = with_cases(870, a=810, b=50, c=None)
-    plan = plan_for(withheld, data={"targets": [{"name": "diagnosis", "classes": list("abcd")}]})
+def test_a_withheld_count_and_a_class_that_no_site_names_get_about_their_true_weights():
+    # The site has 10 cases of c and 2 of d.
+    plan = plan_for(with_cases(872, a=810, b=50, c=None), data=listing("abcd"), min_cases=5)
 
-    assert weights_by_target(plan.data) == {0: (*WEIGHTS[0], WEIGHTS[0][-1])}
+    assert weights_by_target(plan.data)[0] == pytest.approx((1, 20, 81, 405), rel=0.3)
+
+
+def test_a_class_without_cases_counts_like_the_rarest():
+    assert weights_by_target(plan_for(SKEWED, data=listing("abcd")).data) == {0: (1, 20, 80, 80)}
+
+
+def test_classes_that_no_site_counts_need_given_weights():
+    uncounted = SKEWED.model_copy(update={"targets": ()})
+
+    with pytest.raises(UnresolvableError, match=r"data\.decisionWeights"):
+        plan_for(uncounted, data=listing("abc"))
+    assert weights_by_target(plan_for(uncounted, data=listing("abc") | {"decisionWeights": {}}).data) == {}
 
 
 def test_a_class_that_most_sites_are_too_small_to_name_is_not_taken_for_much_rarer_than_it_is():
     # Each site has 60, 20 and 4 cases, except one with 5 of the last. The true weights are 1, 3 and 780 / 53.
     sites = [with_cases(a=60, b=20, c=5), *[with_cases(84, a=60, b=None)] * 12]
 
-    (weights,) = weights_by_target(plan_for(*sites, min_cases=5).data).values()
+    (weights,) = weights_by_target(plan_for(*sites, data=listing("abc"), min_cases=5).data).values()
 
     assert weights[:2] == (1, 3)
     assert 0.5 < weights[2] / (780 / 53) < 2

@@ -32,13 +32,28 @@ LARGE = with_cases(benign=800, malignant=200)
         ([LARGE, with_cases(benign=1000)], 0.1),
         ([with_cases(2000, benign=800, malignant=200)], 0.2),
         ([LARGE, with_cases(20, benign=None)], 0.2),
-        ([LARGE, with_cases(300, benign=None)], None),
-        ([LARGE, with_cases(300, benign=250)], None),
+        ([LARGE, with_cases(1000, benign=None)], 0.1),
+        ([LARGE, with_cases(1050, benign=1000)], 0.1),
+        ([with_cases(250, benign=None)] * 10, 0.01),
+        ([LARGE, LARGE.model_copy(update={"targets": ()})], None),
     ],
-    ids=["pooled", "rare", "common", "healthy site", "unlabelled", "few withheld", "many withheld", "many unnamed"],
+    ids=[
+        "pooled",
+        "rare",
+        "common",
+        "healthy site",
+        "unlabelled",
+        "few withheld",
+        "many withheld",
+        "unlabelled and unnamed",
+        "named nowhere",
+        "not counted",
+    ],
 )
 def test_the_threshold_is_the_share_if_that_is_known(sites, threshold):
-    assert given_thresholds(plan_for(*sites).data).get("malignant") == threshold
+    data = {"targets": [{"name": "diagnosis", "classes": ["benign", "malignant"]}]}
+
+    assert given_thresholds(plan_for(*sites, data=data, min_cases=5).data).get("malignant") == threshold
 
 
 @pytest.mark.parametrize(
@@ -61,7 +76,7 @@ def test_in_other_jobs_the_validation_patients_choose(given):
     [
         ({"rounds": {"count": 20}}, 0.2),
         ({"aggregation": {"algorithm": "FedAvg", "weightExponent": 1}}, 0.2),
-        ({"rounds": {"count": 10}}, None),
+        ({"rounds": {"count": 10}, "training": {"penalties": [1]}}, None),
         ({"rounds": {"count": 20}, "training": {"penalties": [10, 1]}}, None),
         ({"evaluation": {"every": 5}}, None),
         ({"aggregation": {"algorithm": "FedAvg", "weightExponent": 0}}, None),

@@ -167,6 +167,8 @@ def test_a_given_resnet_gets_a_patch_and_only_the_weights_that_the_job_names():
         ([lesion(), lesion(cases=0, one_piece=None)], ("lesion",)),
         ([lesion(), lesion(one_piece=False)], None),
         ([lesion(), lesion(cases=None, one_piece=None)], None),
+        ([lesion(), lesion(cases=None, one_piece=None, thickness=None)], ("lesion",)),
+        ([lesion(cases=None), lesion(cases=None)], ("lesion",)),
         ([lesion(cases=9), lesion(cases=9)], None),
     ],
 )

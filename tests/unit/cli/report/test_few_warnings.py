@@ -11,6 +11,7 @@ from tests.unit.imaging.datasets.classified_sites import site
 
 from fedward_cli.data.check import check_folders
 from fedward_cli.data.text import check_text
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.class_findings import across_sites
@@ -80,10 +81,10 @@ def test_a_report_has_a_table_of_classes_and_the_result_keeps_their_codes(tmp_pa
     assert {each.code for each in read_result(tmp_path).findings} == {"ClassTiny", "ClassesDiffer", "LabelNameWithheld"}
 
 
-def test_a_class_of_one_patient_in_all_gets_a_warning_but_is_not_named(tmp_path):
-    _, found = reviewed(tmp_path, [*"aabb", "lovelace"])
-    assert found["LabelNameWithheld"].severity == "warning"
-    assert "lovelace" not in (tmp_path / WARNINGS).read_text()
+def test_a_class_of_one_patient_in_all_stops_the_job_but_is_not_named(tmp_path):
+    with pytest.raises(InputError, match="classes") as raised:
+        reviewed(tmp_path, [*"aabb", "lovelace"])
+    assert "lovelace" not in str(raised.value)
 
 
 def test_a_private_run_stores_no_counts_of_classes(tmp_path):

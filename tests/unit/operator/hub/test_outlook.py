@@ -177,12 +177,13 @@ def test_a_site_that_shares_no_classes_is_promised_no_score():
     assert Outlook(plan, {name: SiteSize(200, 5, with_tumours(200))}).answer(name, "test").verdict == "unknown"
 
 
-def test_a_linear_head_that_nobody_can_validate_gets_the_middle_penalty():
+def test_a_linear_head_that_nobody_can_validate_is_fitted_like_any_other():
     sites = [with_diagnoses(40, 20)] * 3
     validated, _ = plan_at_hub(sites, [5, 5, 0], data=CLASSIFIER)
     unvalidated, _ = plan_at_hub(sites, [5, 5, 5], data=CLASSIFIER)
     assert len(validated.training.penalties) == 7
-    assert unvalidated.training.penalties == (validated.training.penalties[3],)
+    assert unvalidated.training.penalties == validated.training.penalties
+    assert unvalidated.rounds == validated.rounds
 
 
 def test_a_test_that_nobody_may_report_is_the_first_warning():
