@@ -82,9 +82,9 @@ def find_dissent(path: Path) -> Dissent | None:
     else:
         try:
             rows, damage = _rows_before_damage(decode_text(path.read_bytes()))
-        except NotTextError:
+        except NotTextError as error:
             rows, _ = _rows_before_damage(head)
-            damage = "is not plain text to its end"
+            damage = str(error)
     if not damage:
         cause_in_cell = dissent_in(rows)
         return Dissent(cause_in_cell) if cause_in_cell else None

@@ -24,7 +24,7 @@ from fedward_protocol.datasets.opt_out_files import (
 from fedward_protocol.datasets.pools import pooled_folders, pooled_name
 from fedward_protocol.datasets.unopened import why_unopened
 from fedward_protocol.parsing.rows import MAX_TABLE_BYTES, read_rows
-from fedward_protocol.parsing.text import NotTextError, decode_text
+from fedward_protocol.parsing.text import SAVE_AS_UTF8, EncodingError, NotTextError, decode_text
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.spreadsheets import plain_cell
 
@@ -173,6 +173,8 @@ def _text_of(root: Path, path: Path) -> str:
     except OSError as error:
         detail = f"{shown} cannot be read ({error.strerror})"
         raise UnreadableOptOutsError(detail, "give it the permissions of the scans") from None
+    except EncodingError as error:
+        raise UnreadableOptOutsError(f"{shown} {error}", SAVE_AS_UTF8) from None
     except NotTextError:
         is_named_as_text = path.suffix.lower() in TEXTS
         cause, remedy = (f"{shown} is not a text file", "save it as UTF-8") if is_named_as_text else unread

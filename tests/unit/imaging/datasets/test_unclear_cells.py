@@ -80,6 +80,7 @@ def test_a_search_finds_the_names_of_both_encodings():
         ("dataset.json", mixed('{"patients": {"c10": "Müller",', '"c11": "Müller"}}')),
         ("test.txt", mixed("c10\nMüller", "Weiß")),
         ("exclude.txt", mixed("Müller", "Weiß")),
+        ("opt-out.txt", mixed("Müller", "Weiß")),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
