@@ -409,6 +409,13 @@ def test_the_test_cases_of_all_folds_are_held_out_without_a_choice(root):
     rows = row_for_each_fold("case,fold,split", "{name},{fold},{word}", "val")
     rows = [re.sub("(train|val)$", "test", row) if row[:3] in TEST else row for row in rows]
     assert read(root, {"long.csv": rows}) == (TESTED, 1)
+    refusal_of(root, {"long.csv": [*rows[:-1], "c21,2,train"]})
+
+
+def test_a_case_that_every_fold_tests_by_chance_is_no_test_set(root):
+    rows = row_for_each_fold("case,fold,split", "{name},{fold},{word}", "test")
+    rows = [row.replace("train", "test") if row.startswith("c21") else row for row in rows]
+    assert read(root, {"long.csv": rows}) == (DRAWN, 1)
 
 
 def test_two_versions_of_a_split_must_agree_on_the_test(root):

@@ -24,7 +24,7 @@ def choose_fold(sources: Sequence[Source], description: Description) -> tuple[li
     """Return the sources with only the chosen one of any folds, and whether there are folds of which none is chosen.
 
     Folds are sources that differ only in a number, and divide the same cases differently. If none is chosen, only
-    the test cases count that no other fold uses.
+    a test set that they share counts.
     """
     families = defaultdict(list)
     for source in sources:
@@ -41,12 +41,10 @@ def choose_fold(sources: Sequence[Source], description: Description) -> tuple[li
         if chosen and (are_folds or len(family) == 1):
             is_chosen = True
             kept += [*chosen, _as_own_validation(chosen[0])]
-        elif are_folds:
-            # Lists such as split_v1.json and split_v2.json are no cross-validation, and must agree on their tests.
-            rotating = disputed_cases(family) if _is_called_fold(family[0]) else set()
-            kept += [_left_open(fold, rotating) for fold in family if fold.cases_in(Split.TEST) - rotating]
-        else:
+        elif not are_folds:
             kept += family
+        elif not _take_turns_in_test(family):
+            kept += [_without_validation(fold) for fold in family if fold.cases_in(Split.TEST)]
 
     if description.fold is None:
         return kept, has_folds
@@ -95,11 +93,16 @@ def _as_own_validation(fold: Source) -> Source:
     return replace(fold, splits=validation, is_own=True, is_complete=False)
 
 
-def _is_called_fold(source: Source) -> bool:
-    return "fold" in source.group.lower() or any("fold" in path.name.lower() for path in source.paths)
+def _take_turns_in_test(folds: Sequence[Source]) -> bool:
+    """Return whether most cases that a fold tests are used by another, as those of BreaKHis are."""
+    if "fold" not in f"{folds[0].group} {folds[0].paths[0].name}".lower():
+        # Lists such as split_v1.json and split_v2.json are no cross-validation, and must agree on their tests.
+        return False
+    tested = {position for fold in folds for position in fold.cases_in(Split.TEST)}
+    return 2 * len(tested & disputed_cases(folds)) > len(tested)
 
 
-def _left_open(fold: Source, rotating: set[int]) -> Source:
-    """Return a fold that decides only about its test cases, apart from those that other folds use."""
-    undecided = fold.cases_in(Split.TRAINING, Split.VALIDATION) | (fold.cases_in(Split.TEST) & rotating)
-    return replace(fold, splits={**fold.splits, **dict.fromkeys(undecided, Split.UNDECIDED)})
+def _without_validation(fold: Source) -> Source:
+    return replace(
+        fold, splits={**fold.splits, **dict.fromkeys(fold.cases_in(Split.TRAINING, Split.VALIDATION), Split.UNDECIDED)}
+    )
