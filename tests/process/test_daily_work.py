@@ -123,10 +123,10 @@ def test_an_opt_out_that_a_program_may_miss_is_the_first_finding():
     for number in range(40):
         Path(f"north/{number}.h5").write_text(str(number))
     edit("for task in", "files = sorted(federation.data.glob('*.h5'))\nfederation.split(files, files)\nfor task in")
-    Path("north/opt-out.txt").write_text("misspelt")
+    Path("north/opt-out.txt").write_text("71.h5")
     finished = run(out="out")
     assert finished.result.findings[0].code == "OptOutUnknown"
-    assert "misspelt" not in Path("out/model-card.md").read_text("utf-8")
+    assert "71.h5" not in Path("out/model-card.md").read_text("utf-8")
     Path("north/opt-out.txt").touch()
     assert run(out="out").result.findings == finished.result.findings
 
