@@ -19,6 +19,8 @@ _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
 _TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")
 """A barcode of The Cancer Genome Atlas begins with the centre and the patient."""
 _PATIENT_AFTER_SLICE = re.compile(r"(?i)^(?:slice|frame|tile|patch)[-_ ]?\d+[-_ ]((?:p|pat|patient|case)[-_ ]?\d+)")
+_BEFORE_PATIENT = re.compile(r"(?i)(?<![a-z])(pt|pat|patient|sub|subj|subject|participant)$")
+"""Matches the beginning of a name such as north_patient_7, which says that the patient's number is still to come."""
 _CATEGORY = re.compile(
     r"(?<![a-z])(?:(?:site|cent(?:er|re)|hospital|clinic|scanner|vendor|cohort|batch|fold|class|grade)"
     r"[\W_]?(?:[a-z]+|\d{1,2}(?!\d))?"
@@ -42,7 +44,7 @@ def suspected_visits(names: Sequence[str]) -> list[set[str]]:
         for stem, group in _by_stem(stems).items():
             # What most names begin with, as ISIC does, names the collection, and so does a word such as "test".
             is_collection = (2 * len(group) > len(names) and not are_named_patients([stem])) or split_named(stem)
-            if not (is_category(stem) or (is_collection and len(group) > HANDFUL)):
+            if not (is_category(stem) or _BEFORE_PATIENT.search(stem) or (is_collection and len(group) > HANDFUL)):
                 groups.append({originals[name] for name in group})
     return [set(group) for group in dict.fromkeys(map(frozenset, groups)) if len(group) > 1]
 

@@ -126,6 +126,11 @@ def test_a_large_group_stops_with_a_declaration_for_each_reading(tmp_path, names
     assert counts == [len(names), patients]
 
 
+def test_what_precedes_the_number_of_a_patient_is_no_patient(tmp_path):
+    found = checked(write(tmp_path, numbered(["north_patient", "south_pt"], 8)))
+    assert (found.drawn_with, about_suspects(found)) == ({}, [])
+
+
 def test_small_groups_of_two_signs_do_not_chain_into_a_large_one(tmp_path):
     names = numbered(WORDS, 2)
     write(tmp_path, names, lesion_id=lambda name: f"L{(names.index(name) + 1) // 2:03}")
