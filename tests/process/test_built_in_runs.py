@@ -23,7 +23,7 @@ def fedward(*arguments):
 @pytest.mark.usefixtures("own_servers")
 def test_an_automatic_run_shows_warnings_and_the_score_of_each_label_and_predicts(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
-    site = write_site(tmp_path / "north", [f"P{patient:02}_TP{visit}" for patient in range(3) for visit in range(6)])
+    site = write_site(tmp_path / "north", [f"P{patient:02}_TP{visit}" for patient in range(3) for visit in range(5)])
     (tmp_path / "north/imagesTr/P01_TP3_0000.nii.gz").write_bytes(b"damaged")
 
     terminal = fedward("run", site, "--rounds=1", "--set=training.localSteps=2", "--out", tmp_path / "out")
