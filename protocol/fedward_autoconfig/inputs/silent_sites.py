@@ -57,7 +57,7 @@ def stand_ins(
     checks_labels = bool(shared) and draft.can_use(Capability.LABEL_CHECK_OF_SILENT_SITES)
     needed = list(_needed_names(draft, shared, needs_regions=task.has_regions and not checks_labels))
     if not shared:
-        needed += _needed_without_statistics(draft, silent)
+        needed += _needed_without_statistics(draft, task, silent)
     _ask_for(needed, silent)
     largest = min(shared, key=lambda name: (-shared[name].cases, name), default=None)
     example = shared[largest] if largest else _described_scans(draft)
@@ -93,7 +93,7 @@ def check_program_names(draft: Draft, shared: Mapping[str, Statistics], silent: 
 def explain_assumptions(draft: Draft) -> None:
     """Correct the reasons that cite the sites' data, in a finished job for which no site has shared statistics."""
     reasons = {
-        "data.labelValues": "numbered by name, because no site shares the values of its label maps",
+        "data.labelValues": "an arbitrary value, because no site shares the values of its label maps",
         "training.normalization": "the usual one for such channels, because no site shares its intensities",
     }
     draft.choices = [replace(each, reason=reasons.get(each.field, each.reason)) for each in draft.choices]
@@ -118,7 +118,10 @@ def _needed_names(draft: Draft, shared: Mapping[str, Statistics], *, needs_regio
         yield "data.modalities: the channels, such as [ct], [image] for grey 2D images, or [red, green, blue]"
 
 
-def _needed_without_statistics(draft: Draft, silent: SilentSites) -> Iterator[str]:
+def _needed_without_statistics(draft: Draft, task: BuiltInTask, silent: SilentSites) -> Iterator[str]:
+    # In a predicted label map, an outer region would otherwise cover those within it.
+    if task.has_regions and len(draft.get("data.regions") or ()) != 1 and not draft.get("data.labelValues"):
+        yield "data.labelValues: with several regions, their values, outer ones first, such as [{region: a, value: 1}]"
     targets = draft.get("data.targets") or ()
     has_many_classes = any(len(target.get("classes") or ()) != 2 for target in targets)
     if has_many_classes and draft.get("data.decisionWeights") is None and not (draft.has_noise or draft.only_evaluates):

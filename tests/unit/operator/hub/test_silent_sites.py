@@ -113,6 +113,7 @@ async def test_without_any_statistics_the_named_fields_give_a_plan(classifies, s
     answers = {
         "data.regions": {"regions": {"organ": ["liver", "tumour"], "tumour": ["tumour"]}},
         "data.targets[].classes": {"targets": [{"name": "diagnosis", "classes": ["a", "b", "c"]}]},
+        "data.labelValues": {"labelValues": [{"region": "organ", "value": 1}, {"region": "tumour", "value": 2}]},
         "data.decisionWeights": {"decisionWeights": {}},
         "data.modalities": {"modalities": channels},
     }
@@ -126,5 +127,6 @@ async def test_without_any_statistics_the_named_fields_give_a_plan(classifies, s
 
     assert plan, find(status["conditions"], "Admitted")["message"]
     assert list(plan.data.modalities) == channels
+    assert classifies or [each.value for each in plan.data.label_values] == [1, 2]
     assert len(plan.training.patch) == len(scans["scanSize"])
     assert channels != ["ct"] or plan.training.normalization[0].method == "window"
