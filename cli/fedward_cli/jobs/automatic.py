@@ -26,6 +26,7 @@ from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData, with_details
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
+from fedward_cli.jobs.sharing import as_shared
 from fedward_cli.jobs.site_data import check_command, survey_sites
 from fedward_cli.records import (
     CONFIGURATION,
@@ -97,7 +98,9 @@ def configure_job(
         return resumed
     given = _planned_fields(job.job)
     job, found = _survey_with_or_without_labels(job, say)
-    job = _with_findings_as_targets(job, found, say)
+    shared, silent = as_shared(job, found)
+    if not silent:  # a silent site may have further findings
+        job = _with_findings_as_targets(job, found, say)
     if job.job.spec.model.auto is None:
         return _configured_program(job, given, found)
     has_effort = job.job.spec.model.auto.effort is not None
@@ -113,11 +116,12 @@ def configure_job(
     complete = partial(
         configured,
         limited,
-        found.before_split(split.spec.data.test_share),
+        shared.before_split(split.spec.data.test_share),
         starts_from_resnet=starts_from_fallback,
         earlier=job.earlier,
         allows_profiles=not refuses_profiles,
-        sizes=replace(job, site_data=found).site_sizes(),
+        sizes=replace(job, site_data=shared).site_sizes(),
+        silent=silent,
         shares_machine=runs_here,
     )
     try:
@@ -209,8 +213,9 @@ def _is_automatic(job: JobFile) -> bool:
 
 
 def _configured_program(job: JobFile, given: dict[str, Any], found: SiteData) -> JobFile:
+    shared, silent = as_shared(job, found)
     try:
-        chosen = configure_program(found.statistics, _planned_fields(job.job))
+        chosen = configure_program(shared.statistics, _planned_fields(job.job), silent)
     except ConfigurationError as error:
         raise InputError(f"{job.path}: {error}") from error
     choices = {each.field: Choice(field=each.field, value=each.value, reason=each.reason) for each in chosen.choices}
