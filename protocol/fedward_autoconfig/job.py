@@ -60,7 +60,8 @@ def configure(
 
     Args:
         statistics: The statistics of each site's dataset, by the site's name. Their order does not matter.
-        given: The job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
+        given: The job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`,
+            and a `rounds.count` in which a linear head would not converge.
         effort: "quick" for minutes on a CPU, "full" for a long training on GPUs.
         task: The job's built-in task; None stands for segmentation, as in a plan.
         memory_gib: Memory for a training step at each site.
@@ -68,7 +69,7 @@ def configure(
         allows_profiles: Whether the policies of all sites allow scan profiles.
         starts_from_resnet: Whether the weights of `model.initial` are known to be those of a ResNetUNet.
         kept: Fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
-        site_sizes: The size and the `minCases` of each training site. Without them, the rules count on a validation.
+        site_sizes: The size and the `minCases` of each training site.
         shares_machine: Whether all sites run on one machine, so that a round takes as long as all of them together.
         cpu_sites: The sites that are known to train on CPUs, for which the rounds' deadline must allow.
         earlier_scaling: The normalisation of each channel of `model.initial`, as `inherit` returns it.
