@@ -5,15 +5,13 @@ from __future__ import annotations
 import hashlib
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
 
 from fedward_cli.data.changes import DataFiles
 from fedward_cli.errors import InputError
 from fedward_cli.records import Problem, Record, parse, write_record
 from fedward_imaging.datasets import explain
-from fedward_protocol.datasets.consent_columns import dissent_in
-from fedward_protocol.datasets.opt_out_files import find_lists
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.pools import pooled_folders
 from fedward_protocol.reasons import RefusedError
@@ -77,7 +75,6 @@ def origin_of_new_copy(source: Path) -> Origin:
         lines = sorted({line.text for line in read_opt_outs(source).lines})
     except RefusedError as refused:
         raise InputError(f"{source}: {explain(refused)}") from None
-    lines += _dissent_in_workbooks(source)
     digest = hashlib.sha256(ascii(lines).encode()).hexdigest() if lines else ""
     return Origin(source=str(source.resolve()), opt_outs=digest)
 
@@ -185,22 +182,6 @@ def outdated_copy(sites: Path, origin: Origin) -> InputError:
         "another --out. If a run has used a patient who has opted out since, erase them with "
         "`fedward audit patient NAME --from OUT --erase`"
     )
-
-
-def _dissent_in_workbooks(source: Path) -> Iterator[str]:
-    """Describe each sheet that denies consent, and each workbook that cannot be read.
-
-    Neither is an error here, because only reading the dataset shows which workbooks it uses.
-    """
-    from fedward_imaging.datasets.writing import WorkbookError, read_sheets  # slow: imports the readers of images
-
-    for path in find_lists(source, endings=(".xlsx",)):
-        if path.suffix.lower() != ".xlsx":
-            continue
-        try:
-            yield from (f"{path} {dissent}" for dissent in map(dissent_in, read_sheets(source / path)) if dissent)
-        except WorkbookError:
-            yield f"{path} cannot be read"
 
 
 def _sites_of(folder: Path) -> list[Path]:

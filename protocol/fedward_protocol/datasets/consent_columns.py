@@ -9,11 +9,12 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 
 from fedward_protocol.datasets import name_index
-from fedward_protocol.datasets.opt_out_files import OPT_OUT, SIMILAR
-from fedward_protocol.datasets.unopened import UnopenedError, open_declaration
+from fedward_protocol.datasets.opt_out_files import OPT_OUT, SIMILAR, TEXTS
+from fedward_protocol.datasets.unopened import UnopenedError, open_declaration, why_unopened
 from fedward_protocol.parsing.rows import (
     HEAD_LINES,
     MAX_TABLE_BYTES,
@@ -23,9 +24,14 @@ from fedward_protocol.parsing.rows import (
     read_rows,
 )
 from fedward_protocol.parsing.text import NotTextError, decode_text, readable_text
+from fedward_protocol.parsing.workbooks import FormulaError, WorkbookError, read_sheets, search_text
 from fedward_protocol.spreadsheets import plain_cell
 
 TABLES = (".csv", ".tsv")
+_WORKBOOKS = (".xlsx", ".xlsm")
+_UNREAD_WORKBOOKS = (".xls", ".ods")
+ENDINGS = (*TEXTS, *_WORKBOOKS, *_UNREAD_WORKBOOKS)
+"""The endings of the files that `find_dissent` examines."""
 
 _AGREEMENT = re.compile(r"consent|einwillig|einverst|(?<![a-z])opt(ed)?[\W_]*in(?![a-z])", re.IGNORECASE)
 _REFUSAL = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|withdrew", re.IGNORECASE)
@@ -36,6 +42,8 @@ _YES = re.compile(
     re.IGNORECASE,
 )
 _NO = re.compile(r"no?|none|false|0([.,]0)?|nein|falsch|-|", re.IGNORECASE)
+_PLAIN_NO = re.compile(r"no|false|nein|falsch|refused|declined|denied|withdrawn|revoked", re.IGNORECASE)
+_REPAIR = "repair or restore the file"
 _ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPECIFIC)
 _HEAD_NBYTES = 1 << 14
 """At least so much of a table is searched for words about consent, and more if its first lines are longer."""
@@ -47,34 +55,30 @@ class Dissent:
 
     Attributes:
         cause: The rest of a sentence that begins with the table's name.
-        is_damage: The table cannot be read to its end, so it may hide a refusal.
+        repair: The remedy if the table cannot be read to its end, so that it may hide a refusal.
     """
 
     cause: str
-    is_damage: bool = False
-
-
-def is_named_for_consent(path: Path) -> bool:
-    return bool(_AGREEMENT.search(path.name))
-
-
-def dissent_in_file(path: Path) -> str | None:
-    """Return the cause that `find_dissent` gives, if any."""
-    dissent = find_dissent(path)
-    return dissent.cause if dissent else None
+    repair: str = ""
 
 
 def find_dissent(path: Path) -> Dissent | None:
-    """Find the first cell of a CSV or TSV file's consent column that does not plainly give consent.
+    """Find the first cell of a table's consent column that does not plainly give consent.
 
-    A file that cannot be read to its end counts too, if its name or its header shows that it is about consent.
+    A file that cannot be read to its end counts too, if its name or its header shows that it is about consent. A text
+    such as notes.txt is a table only if it is named for consent.
     """
-    is_named = is_named_for_consent(path)
+    ending = path.suffix.lower()
+    is_named = bool(_AGREEMENT.search(path.name))
+    if ending in (*_WORKBOOKS, *_UNREAD_WORKBOOKS):
+        return _find_in_workbook(path, is_named=is_named)
+    if not (ending in TABLES or (ending in TEXTS and is_named)):
+        return None
     try:
         head = _read_head(path)
     except UnopenedError as error:
-        return Dissent(str(error), is_damage=True) if is_named else None
-    if not (_AGREEMENT.search(head) or _REFUSAL.search(head)):
+        return Dissent(str(error), _REPAIR) if is_named else None
+    if not (is_named or _mentions_consent(head)):
         return None
     if path.stat().st_size > MAX_TABLE_BYTES:
         rows, _ = _rows_before_damage(head)
@@ -86,13 +90,43 @@ def find_dissent(path: Path) -> Dissent | None:
             rows, _ = _rows_before_damage(head)
             damage = str(error)
     if not damage:
-        cause_in_cell = dissent_in(rows)
+        cause_in_cell = dissent_in(rows, is_named=is_named)
         return Dissent(cause_in_cell) if cause_in_cell else None
     # Without a header, the damage may lie in the header itself.
     _, header = max(_top(rows), key=_rank_as_header, default=(0, [head]))
     if is_named or any(map(_answer_of_consent, header)):
-        return Dissent(f"may record consent, and {damage}", is_damage=True)
+        return Dissent(f"may record consent, and {damage}", _REPAIR)
     return None
+
+
+def _mentions_consent(text: str) -> bool:
+    return bool(_AGREEMENT.search(text) or _REFUSAL.search(text))
+
+
+def _find_in_workbook(path: Path, *, is_named: bool) -> Dissent | None:
+    """Search all sheets, also hidden ones. A workbook that cannot be parsed counts if it mentions consent anywhere."""
+    if cause := why_unopened(path):
+        return Dissent(cause, _REPAIR) if is_named else None
+    status = path.stat()
+    if not (is_named or _workbook_mentions_consent(path, status.st_size, status.st_mtime_ns, status.st_ctime_ns)):
+        return None
+    if path.suffix.lower() in _UNREAD_WORKBOOKS:
+        return Dissent("may record consent in a format that is not read", "save it as .xlsx or CSV instead")
+    try:
+        sheets = read_sheets(path, with_hidden=True)
+    except FormulaError as error:
+        is_unclear = is_named or any(map(dissent_in, error.sheets.values()))
+        return Dissent(error.cause, error.remedy) if is_unclear else None
+    except WorkbookError as error:
+        return Dissent(error.cause, error.remedy)
+    causes = (dissent_in(sheet, is_named=is_named) for sheet in sheets)
+    return next((Dissent(cause) for cause in causes if cause), None)
+
+
+@lru_cache(maxsize=4096)
+def _workbook_mentions_consent(path: Path, *_version: int) -> bool:
+    """Search a workbook once for each version of its file, because the opt-outs are read before every task."""
+    return _mentions_consent(search_text(path))
 
 
 def _read_head(path: Path) -> str:
@@ -126,9 +160,16 @@ def _is_key(heading: str) -> bool:
     return any(name_index.has_role(heading, role) for role in _ROLES)
 
 
-def dissent_in(rows: Sequence[NumberedRow]) -> str | None:
-    """Describe the first cell of a consent column that does not plainly give consent; None if there is none."""
+def dissent_in(rows: Sequence[NumberedRow], *, is_named: bool = False) -> str | None:
+    """Describe the first cell of a consent column that does not plainly give consent; None if there is none.
+
+    If the file `is_named` for consent and has no such column, a plain no counts in any column.
+    """
     first_line, header = max(_top(rows), key=_rank_as_header, default=(0, ()))
+    if is_named and not any(map(_answer_of_consent, header)):
+        # The heading "No" of a column of numbers is no refusal.
+        lines = (line for line, cells in rows if not any(map(_is_key, cells)) and any(map(_is_plain_no, cells)))
+        return next((f"is named for consent, and line {line} may refuse it" for line in lines), None)
     below = [
         (line, cells) for line, cells in rows if line > first_line and any(map(plain_cell, cells)) and cells != header
     ]
@@ -141,6 +182,10 @@ def dissent_in(rows: Sequence[NumberedRow]) -> str | None:
             if _has_shifted_refusal(cells, column, len(header), consenting):
                 return f"records consent in column {column + 1}, and line {line} has a refusal in a later cell"
     return None
+
+
+def _is_plain_no(cell: str) -> bool:
+    return bool(_PLAIN_NO.fullmatch(plain_cell(cell)))
 
 
 def _has_shifted_refusal(cells: Sequence[str], column: int, width: int, consenting: re.Pattern[str]) -> bool:

@@ -92,7 +92,11 @@ class _Forms:
     """The forms of one kind of names, such as those of patients or of files."""
 
     def __init__(self, names: Collection[str]) -> None:
-        self._outlines = {_outline(name) for name in names if _RANDOM_CODE.search(name)}
+        self._outlines = set(map(_outline, names))
+        self._outlines_of_codes = {_outline(name) for name in names if _RANDOM_CODE.search(name)}
+        prefixes = {re.split(r"\d", caseless(name))[0] for name in names if name}
+        shortest = min(prefixes, key=len, default="")
+        self._prefix = shortest if all(prefix.startswith(shortest) for prefix in prefixes) else ""
         self._by_order: dict[tuple[bool, ...], _Form] = defaultdict(_Form)
         for pieces in set(map(_pieces, names)) - {()}:
             self._by_order[_order(pieces)].add(pieces)
@@ -100,7 +104,11 @@ class _Forms:
     def include(self, name: str) -> bool:
         pieces = _pieces(name)
         form = self._by_order.get(_order(pieces))
-        return _outline(name) in self._outlines or (form is not None and form.includes(pieces))
+        if form is not None and form.includes(pieces):
+            return True
+        # A code may have letters where the others have digits, as FGA60K has beside FG5962.
+        has_prefix = bool(self._prefix) and caseless(name).startswith(self._prefix)
+        return _outline(name) in (self._outlines if has_prefix else self._outlines_of_codes)
 
 
 def _names_by_kind(cases: Iterable[Named]) -> Iterator[set[str]]:
@@ -119,7 +127,7 @@ def _names_by_kind(cases: Iterable[Named]) -> Iterator[set[str]]:
                 in_folder[folder].add(case.patients[0])
     # A folder such as images names nobody.
     folders = {folder for folder, own in in_folder.items() if len(own) == 1 or re.search(r"\d", folder)}
-    for kind in (patients, names, files, folders):
+    for kind in (patients, names - patients, files, folders):
         yield kind
         yield {part for name in kind for part in name_parts(name)}
     # A bare number fits the patient who has it in their name.

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_protocol.datasets import name_index
-from fedward_protocol.datasets.consent_columns import TABLES, find_dissent
+from fedward_protocol.datasets.consent_columns import ENDINGS, find_dissent
 from fedward_protocol.datasets.name_index import has_role, without_decimals
 from fedward_protocol.datasets.opt_out_files import (
     DOCUMENTS,
@@ -123,15 +123,15 @@ def names_in_line(written: str) -> list[str]:
 
 def _read_lists(root: Path, known: Iterable[Path] | None) -> OptOuts:
     try:
-        found = find_lists(root, is_deep=known is None, endings=TABLES)
+        found = find_lists(root, is_deep=known is None, endings=ENDINGS)
     except OSError as error:
         detail = f"the dataset's folder cannot be searched for {FILE} ({error.strerror})"
         raise UnreadableOptOutsError(detail, "check its permissions") from error
     lists = set(filter(may_be_opt_out_list, found))
     for path in found:
         dissent = None if path in lists else find_dissent(root / path)
-        if dissent and dissent.is_damage:
-            remedy = "repair or restore the file, because it may hide a refusal"
+        if dissent and dissent.repair:
+            remedy = f"{dissent.repair}, because it may hide a refusal"
             raise UnreadableOptOutsError(f"{_shown_table(path)} {dissent.cause}", remedy, f"{path} {dissent.cause}")
         if dissent:
             raise unconsented(path, dissent.cause)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import datetime
+import html
 import io
+import re
 import warnings
 import zipfile
 from bisect import bisect_right
@@ -23,6 +25,7 @@ Sheet = list[tuple[int, list[str]]]
 
 _UNCALCULATED = "=\ufffd"
 _WORKBOOK_PART = "xl/workbook.xml"
+_PARTS_WITH_TEXT = re.compile(r"xl/sharedStrings\.xml|xl/worksheets/[^/]+\.xml|content\.xml")
 
 
 class WorkbookError(Exception):
@@ -51,16 +54,16 @@ class FormulaError(WorkbookError):
         self.sheets = sheets
 
 
-def read_sheets(path: Path) -> list[Sheet]:
-    """Return the visible sheets.
+def read_sheets(path: Path, *, with_hidden: bool = False) -> list[Sheet]:
+    """Return the visible sheets, or all.
 
     A formula gives the value that it had when the file was saved. A merged cell gives its value to all of its rows.
     """
-    return list(read_titled_sheets(path).values())
+    return list(read_titled_sheets(path, with_hidden=with_hidden).values())
 
 
-def read_titled_sheets(path: Path) -> dict[str, Sheet]:
-    """Return the visible sheets by their titles."""
+def read_titled_sheets(path: Path, *, with_hidden: bool = False) -> dict[str, Sheet]:
+    """Return the sheets of `read_sheets` by their titles."""
     try:
         if not path.is_file():  # opening a pipe would block
             raise FileNotFoundError
@@ -68,9 +71,11 @@ def read_titled_sheets(path: Path) -> dict[str, Sheet]:
             size = sum(member.file_size for member in archive.infolist())
         if max(size, path.stat().st_size) > MOST_UNPACKED_BYTES:
             raise LargeWorkbookError(f"unpacks to more than {MOST_UNPACKED_BYTES >> 20} MiB", "save the sheet as CSV")
-        sheets = _parse(path.read_bytes())
+        sheets = _parse(path.read_bytes(), with_hidden)
     except WorkbookError:
         raise
+    except ModuleNotFoundError as error:  # in a researcher's own image
+        raise WorkbookError(f"cannot be read without {error.name}", "save the sheet as CSV") from error
     except Exception as error:  # a damaged file makes the library raise anything
         cause = f"is damaged, protected by a password or no workbook ({type(error).__name__})"
         raise WorkbookError(cause, "save the sheet as CSV") from error
@@ -80,21 +85,38 @@ def read_titled_sheets(path: Path) -> dict[str, Sheet]:
     return sheets
 
 
-@lru_cache(maxsize=1)
-def _parse(content: bytes) -> dict[str, Sheet]:
-    """Parse a workbook. The last result is kept, because a check searches it for patients, classes and splits."""
+def search_text(path: Path) -> str:
+    """Return the text in a spreadsheet of any format, in no order, to search it for words without parsing it."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            left = MOST_UNPACKED_BYTES
+            parts = []
+            for name in filter(_PARTS_WITH_TEXT.fullmatch, archive.namelist()):
+                with archive.open(name) as part:
+                    parts.append(part.read(left))
+                left -= len(parts[-1])
+        return html.unescape(re.sub(rb"<[^<>]*>", b" ", b" ".join(parts)).decode(errors="replace"))
+    except Exception:  # noqa: BLE001 - a damaged archive raises anything
+        # Excel's old format is no archive, and stores text as Latin-1 or UTF-16.
+        with path.open("rb") as file:
+            return file.read(MOST_UNPACKED_BYTES).replace(b"\0", b"").decode("latin-1")
+
+
+@lru_cache(maxsize=2)
+def _parse(content: bytes, with_hidden: bool) -> dict[str, Sheet]:
+    """Parse a workbook. The last results are kept, because a check searches it for patients, classes and splits."""
     import openpyxl  # takes longer to import than a small dataset to check
 
     with warnings.catch_warnings(action="ignore"):  # about styles and extensions
         workbook = openpyxl.load_workbook(io.BytesIO(content), read_only=True, data_only=True, keep_links=False)
-        return _visible_sheets(workbook)
+        return _sheets(workbook, with_hidden)
 
 
-def _visible_sheets(workbook: Any) -> dict[str, Sheet]:
+def _sheets(workbook: Any, with_hidden: bool) -> dict[str, Sheet]:
     sheets = {}
     cells_left = MAX_CELLS
     for sheet in workbook.worksheets:
-        if sheet.sheet_state == "visible":
+        if with_hidden or sheet.sheet_state == "visible":
             rows = sheets[sheet.title] = _rows(sheet, cells_left)
             cells_left -= len(rows) * max((len(cells) for _, cells in rows), default=0)
     return sheets

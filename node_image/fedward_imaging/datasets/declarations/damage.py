@@ -6,14 +6,13 @@ discarded.
 
     dataset.json, the files that it names, labels.csv    are refused if they cannot be opened or parsed
     a list of excluded cases, such as exclude.txt        is refused if it cannot be opened or read to its end
-    a workbook of consent, such as consent.xlsx          likewise, and also if a row does not give consent
     a list of a split, such as test.txt                  likewise, but not by a job whose split is already fixed
     a table that may have patients or splits             is refused if it exceeds a limit, or its encoding or a formula
                                                          leaves cells unclear
     any other table or list                              gets a warning if it cannot be opened
 
 A dangling link cannot be opened, and neither can the pointer that Git LFS or git-annex leaves in a file's place.
-Opt-outs and text tables of consent are read in `fedward_protocol`, because the trainer reads them before every task.
+Opt-outs and tables of consent are read in `fedward_protocol`, because the trainer reads them before every task.
 """
 
 from __future__ import annotations
@@ -48,9 +47,8 @@ from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables, table_in
 from fedward_imaging.io.formats import ending_of, without_ending
-from fedward_protocol.datasets.consent_columns import dissent_in, is_named_for_consent
+from fedward_protocol.datasets.consent_columns import dissent_in
 from fedward_protocol.datasets.name_index import PATIENT, has_role
-from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.datasets.unopened import RESTORE, why_unopened
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.parsing.json_text import JsonError, parse_json
@@ -316,8 +314,6 @@ def _with_unopened_lists(
         if (suspect := suspect_of(path)) and suspect.kind is Kind.EXCLUSIONS:
             _check_exclusions(suspect)
             found = replace(found, has_exclusions=True)
-        if path.suffix.lower() == ".xlsx" and is_named_for_consent(path):
-            _check_consent(path)
         cause = "" if snapshot.has_read(path) else why_unopened(path)
         if not cause:
             _check_size(path)
@@ -387,14 +383,6 @@ def _lists_among(root: Path, files: Sequence[Path]) -> list[Path]:
         if format_of(path) in READABLE_ENDINGS and path.suffix:
             lists.append(path)
     return lists
-
-
-def _check_consent(workbook: Path) -> None:
-    """Refuse a workbook of consent that cannot be read, or in which a row does not give consent."""
-    _check_whole(workbook, "a workbook of consent")
-    for sheet in read_sheets(workbook):
-        if dissent := dissent_in(sheet):
-            raise unconsented(workbook, dissent)
 
 
 def _check_exclusions(suspect: Suspect) -> None:

@@ -24,7 +24,7 @@ from fedward_imaging.datasets.reading.common_grid import with_common_grid
 from fedward_imaging.datasets.refusals import ExplainedError, at_site
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.lots import copies_of_held_out, shared_lots
-from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
+from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_tables, opt_out_notices
 from fedward_imaging.datasets.splits.notices import notices_of, with_fault_as_notice
 from fedward_imaging.datasets.splits.patients import (
     case_patients,
@@ -107,7 +107,7 @@ class Dataset:
         self.enrolment = Enrolment(
             found.root, has_test=bool(data.test_share), is_external=selection.is_external, is_fold=bool(data.fold)
         )
-        check_consent_in_workbooks(self.table)
+        check_consent_in_tables(self.table)
         self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.table.cases, self._patients)))
         if self.enrolment.has_begun():
             self.table = with_fault_as_notice(self.table)

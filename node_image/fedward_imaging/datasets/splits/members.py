@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import hashlib
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
 from fedward_imaging.datasets.cases import Case, Checked
 from fedward_imaging.datasets.splits.patients import case_patients
-from fedward_imaging.datasets.tables.table_search import readable_tables, table_in
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in
 from fedward_protocol.datasets.enrolment import Candidate
 from fedward_protocol.datasets.opt_out_matching import Doubt, Matches
 from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.findings import Code, SiteFinding
 from fedward_protocol.plan import Data
-from fedward_protocol.reasons import RefusedError
 from fedward_protocol.splits import Split
 
 
@@ -82,19 +79,10 @@ def opt_out_notices(table: CaseTable, data: Data, matches: Matches) -> list[Site
     return notices
 
 
-def check_consent_in_workbooks(found: CaseTable) -> None:
-    """Refuse a dataset that uses an Excel table in which a row says that a patient has not consented.
-
-    Text tables, such as CSV, get the same check when the opt-outs are read.
-    """
-    tables = list(found.tables.read)
-    if found.case_tables:
-        # The table of cases may have replaced a workbook, in which the hospital still records consent.
-        for path in readable_tables(found.snapshot):
-            if path.suffix.lower() not in TABLES:
-                with suppress(RefusedError):  # it is no table
-                    tables.append(table_in(found.snapshot, path, []))
-    for table in tables:
-        is_workbook = table.path.suffix.lower() not in TABLES
-        if is_workbook and (dissent := dissent_in([(row.line, row.cells) for row in (table.header, *table.rows)])):
-            raise unconsented(table.path, dissent)
+def check_consent_in_tables(found: CaseTable) -> None:
+    """Refuse a table in use that denies consent. Reading the opt-outs misses one with a name such as truth.txt."""
+    for table in found.tables.read:
+        if table.path.suffix.lower() not in TABLES:
+            rows = [(row.line, row.cells) for row in (table.header, *table.rows)]
+            if dissent := dissent_in(rows):
+                raise unconsented(table.path, dissent)

@@ -46,7 +46,6 @@ from fedward_imaging.datasets.tables.selected_scans import (
 )
 from fedward_imaging.datasets.tables.table_reading import read_rows
 from fedward_imaging.datasets.writing.case_file import CASE_FILE, case_file_of, write_cases
-from fedward_protocol.parsing.workbooks import WorkbookError, read_sheets
 
 __all__ = [
     "ACCESSION",
@@ -68,7 +67,6 @@ __all__ = [
     "Table",
     "TableFile",
     "UnclearSelectionError",
-    "WorkbookError",
     "are_collections",
     "automatic_labels",
     "case_file_of",
@@ -96,7 +94,6 @@ __all__ = [
     "quoted",
     "read_label_table",
     "read_rows",
-    "read_sheets",
     "relative_path",
     "select_scans",
     "split_in",

@@ -39,7 +39,7 @@ from fedward_imaging.importing.report import CannotImportError, ImportReport, Pr
 from fedward_imaging.importing.state import is_empty_folder
 from fedward_imaging.io.formats import PICTURES, ending_of, without_ending
 from fedward_imaging.io.reading import read_file
-from fedward_protocol.datasets.consent_columns import TABLES, dissent_in_file
+from fedward_protocol.datasets.consent_columns import ENDINGS, find_dissent
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.opt_out_files import find_lists, may_be_opt_out_list
@@ -120,7 +120,7 @@ def _opt_outs(folders: Sequence[Path], report: ImportReport) -> list[Line]:
         try:
             lines += read_opt_outs(folder).lines
         except UnreadableOptOutsError as refused:  # the file goes with the images, and stops every job
-            if any(why_unopened(folder / path) for path in find_lists(folder, endings=TABLES)):
+            if any(why_unopened(folder / path) for path in find_lists(folder, endings=ENDINGS)):
                 # Such a file cannot be copied.
                 raise CannotImportError(f"{folder}: {refused.detail}") from None
             report.notes.add(str(folder), f"opt-outs are not applied: {refused.detail}")
@@ -351,8 +351,7 @@ class _Import:
             self._report.problems.add(str(self._export.root), "folders cannot be opened; correct their permissions")
         for path in self._export.files:
             relative = path.relative_to(self._export.root)
-            denies_consent = path.suffix.lower() in TABLES and dissent_in_file(path) is not None
-            if may_be_opt_out_list(relative) or denies_consent:
+            if may_be_opt_out_list(relative) or find_dissent(path):
                 (self._out / relative).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, self._out / relative)
                 self._report.notes.add(str(relative), "opt-outs are copied; from now on, keep them in the dataset")

@@ -77,6 +77,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Hello.patients": _audited("attend", "patients"),
     "Hello.plan": Rule.DROPPED,
     "Hello.planned_epsilon": Rule.DROPPED,
+    "Hello.dataset_patients": Rule.DROPPED,
     "Hello.packs": Rule.BOUNDED,
     "Hello.is_preparing": Rule.BOUNDED,
     "Progress.round": Rule.CHOSEN,

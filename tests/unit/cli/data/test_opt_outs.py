@@ -1,5 +1,6 @@
 """An opt-out takes its patient out, or is reported before anything is trained."""
 
+import zipfile
 from contextlib import nullcontext
 
 import numpy as np
@@ -19,6 +20,7 @@ from fedward_cli.local.request import Request
 from fedward_imaging.datasets.views import inspect
 from fedward_imaging.survey import survey
 from fedward_node.trainer.inspection import write_report
+from fedward_node.trainer.opt_outs import OptOutWatcher
 from fedward_operator.site.inspection import decide
 from fedward_operator.site.policy_status import opt_outs_condition
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE
@@ -196,6 +198,7 @@ HASHES = ("p3fa90c47b2e1", "p71c2d05e9a64", "p0b5e77d1c3a9")
         ("sub-{:03}", "MRN7730412, absent", ""),
         ("P{:03}_left", "P099", ""),
         ("{}", "100", ""),
+        ("FG59{:02}", "FGA60K", ""),
         (HASHES, "p99aa01f3be22\np123456789012\npabcdefabcdef", ""),
         (("Meier_Anna", "Doe_Jane", "Roe_Richard"), "Smith_John", ""),
         (("TCGA-DU-5849", "TCGA-HT-7473", "TCGA-FG-6688"), "TCGA-CS-4941", ""),
@@ -395,6 +398,11 @@ def test_an_inspection_fails_on_a_list_that_it_cannot_read(north, tmp_path, monk
         ("meta/Doe.csv", "Export, March\nPatient;Einwilligung\nP1;ja\nP2;nein", True),
         ("participants.tsv", "participant_id\twithdrawn_on\nP1\t\nP2\t2026-03-04", True),
         ("withdrawal.txt", "P2", True),
+        ("consent.txt", "patient\tconsent\nP1\tyes\nP2\tno", True),
+        ("consent.csv", "P1,yes\nP2,no", True),
+        ("consents.csv", "No,patient,status\n1,P1,signed\n2,P2,declined", True),
+        ("consents.csv", "No,patient,status\n1,P1,signed", False),
+        ("README.txt", "All patients gave consent, in writing.\nScans are CT, or MRI.", False),
         ("objections.txt", "P2", True),
         ("labels.csv", "patient,consent,consent_date,opt_out\nP1,Yes,2026-03-04,\nP2,1,4.3.26,no\n\n", False),
         ("labels.csv", "Patient,Einwilligung unterschrieben\nP1,ja", False),
@@ -417,3 +425,50 @@ def test_a_workbook_of_labels_that_denies_consent_stops_the_site(tmp_path):
     book.save(tmp_path / "labels.xlsx")
     with pytest.raises(RefusedError, match="column 3, and line 3"):
         survey(tmp_path, targets={"diagnosis": ()})
+
+
+def write_clinical(path, answer, state="visible", age=50):
+    book = openpyxl.Workbook()
+    book.active.append(["All scans were taken with consent."])
+    sheet = book.create_sheet()
+    sheet.sheet_state = state
+    for row in (("patient", "age", "consent"), ("P1", age, "yes"), ("P2", 60, answer)):
+        sheet.append(row)
+    book.save(path)
+
+
+@pytest.mark.parametrize(
+    ("fields", "cause"),
+    [
+        ({"answer": "yes"}, ""),
+        ({"answer": "yes", "age": "=25*2"}, ""),
+        ({"answer": "no"}, "column 3, and line 3"),
+        ({"answer": "no", "state": "hidden"}, "column 3, and line 3"),
+        ({"answer": "=A1"}, "formula"),
+    ],
+)
+def test_any_workbook_that_may_deny_consent_stops_the_site(tmp_path, fields, cause):
+    write_clinical(tmp_path / "Doe.xlsx", **fields)
+    with pytest.raises(RefusedError, match=f"^(?!.*(P2|Doe)).*{cause}") if cause else nullcontext():
+        assert not read_opt_outs(tmp_path).lines
+
+
+@pytest.mark.parametrize("heading", ["consent", "diagnosis"])
+@pytest.mark.parametrize("name", ["clinical.ods", "clinical.xls"])
+def test_a_spreadsheet_that_is_not_read_stops_the_site_if_it_mentions_consent(tmp_path, name, heading):
+    if name.endswith(".ods"):
+        with zipfile.ZipFile(tmp_path / name, "w", zipfile.ZIP_DEFLATED) as archive:
+            archive.writestr("content.xml", f"<text:p>patient</text:p><text:p>{heading}</text:p>")
+    else:
+        (tmp_path / name).write_bytes(b"\xd0\xcf\x11\xe0" + heading.encode("utf-16-le"))
+    with pytest.raises(RefusedError, match="format that is not read") if heading == "consent" else nullcontext():
+        assert not read_opt_outs(tmp_path).lines
+
+
+async def test_a_running_job_notices_a_new_refusal_in_a_workbook(tmp_path):
+    write_clinical(tmp_path / "clinical.xlsx", "yes")
+    watcher = OptOutWatcher(tmp_path)
+    assert not await watcher.has_changed()
+    write_clinical(tmp_path / "clinical.xlsx", "no")
+    with pytest.raises(RefusedError, match="line 3"):
+        await watcher.has_changed()

@@ -57,6 +57,7 @@ COVERED_AS_A_WHOLE = {
     "Column": {"values"},
     "Moments": {"patients", "cases", "sum", "squares", "cubes"},
     "Histogram": {"positive", "negative", "auc", "threshold", "is_most_probable", "mistakes"},
+    "DatasetPatients": {"patients", "cases", "most_cases"},
     "Mistake": {"called", "cases", "patients"},
     "Group": {"cells", "correct", "design_effect"},
     "Cell": {"cases", "patients", "sum", "squares"},
