@@ -16,7 +16,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from fedward import standalone_settings, working_folder
+from fedward import working_folder
+from fedward.calls import Call, check_result, record_call
 from fedward.cases import Case, Split, T, by_split
 from fedward.checkpoint_names import check_order
 from fedward.exchange import tensor_settings
@@ -73,6 +74,7 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     if current.plan["model"].get("script"):
         # The first `Task.load` compares them, so that it overwrites no values that the site has set.
         federation._buffers = copy_buffers(model)
+        federation._record(Call.CONNECT)
     return federation
 
 
@@ -174,6 +176,7 @@ class Federation:
         self.traits: tuple[str, ...] = ()
         self.test_cases: int | None = None
         self._has_listed_cases = False  # through `cases` or `split`
+        self._calls: set[Call] = set()
         self._patient_counts: dict[str, Any] = {}  # of a built-in task, by split
         self._dataset_patients: dict[str, Any] = {}  # of a script that has not listed its cases
         self._used_patients: set[str] = set()  # for training or validation
@@ -202,8 +205,8 @@ class Federation:
         """
         from fedward_imaging.programs.cases import load_cases
 
-        if refusal := standalone_settings.complete_data(self._job.plan, self._job.folders):
-            raise refusal
+        self._record(Call.CASES)
+        self._job._check_channels()
         found = load_cases(self._job)
         self.skipped_cases = found.skipped
         self.set_aside_cases = found.set_aside
@@ -225,6 +228,7 @@ class Federation:
         """
         if self._read_column is None:
             raise RefusedError(Reason.TRAINING_FAILED, "the program called federation.column() before cases()")
+        self._record(Call.COLUMN)
         return self._read_column(name)
 
     def split(self, cases: Iterable[T], patients: Iterable[Any]) -> Split[T]:
@@ -242,6 +246,7 @@ class Federation:
             RefusedError: there is no case, none in the job's cohort, not one patient for each, or an opt-out that
                 cannot be enforced.
         """
+        self._record(Call.SPLIT)
         names = identifiers(patients, "patients")
         given = list(cases)
         placed = place(given, names, self._job)
@@ -253,6 +258,10 @@ class Federation:
                 self._cohort_names[program_name] = hospital_name
         self._count(by_split(names, placed.splits))
         return by_split(given, placed.splits)
+
+    def _record(self, call: Call) -> None:
+        self._calls.add(call)
+        record_call(self._job.state, call)
 
     def _count(self, patients: Split[str]) -> None:
         """Set the numbers of training, validation and test cases, given the patient of each case in each split."""
@@ -310,6 +319,8 @@ class Federation:
         )
 
     def _send(self, **message: Any) -> None:
+        if "submitted" in message:
+            check_result(self._job, self._calls, message["submitted"]["epsilon"])
         self._socket.sendall(json.dumps(message).encode() + b"\n")
 
     def _receive(self, timeout: float | None = None) -> dict[str, Any] | None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import json
 import os
-import warnings
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ from fedward import standalone_settings
 from fedward.job_state import VARIABLE
 from fedward_protocol.initial_names import number_by_outputs
 from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +50,7 @@ class Job:
     @property
     def channels(self) -> tuple[str, ...]:
         """The names of a scan's channels in their order, from `data.modalities`."""
+        self._check_channels()
         return tuple(self._data()["modalities"])
 
     @property
@@ -62,6 +63,7 @@ class Job:
         data = Data.model_validate(self._data())
         if self.classes or data.is_unlabelled:
             return {}
+        self._check_channels()
         if data.label_values:
             values = {label.region: label.value for label in data.label_values}
             names = number_by_outputs(data.region_names, self.plan.get("training", {}).get("initialOutputs") or ())
@@ -73,9 +75,17 @@ class Job:
         """The classes of each target in `data.targets`. A job that segments has none."""
         return dict(Data.model_validate(self._data()).wanted_classes or ())
 
-    def _data(self) -> dict[str, Any]:
+    def _check_channels(self) -> None:
+        """Raise a `RefusedError` if neither the job nor its data name the channels and labels."""
         if refusal := standalone_settings.complete_data(self.plan, self.folders):
-            warnings.warn(f"the settings for BraTS apply, because {refusal.detail}", stacklevel=1)
+            raise refusal
+        if self.plan.get("lacksChannels"):
+            detail = "the program asks for cases, channels or labels, but the job has data.format files and names none"
+            remedy = "give the sites data that `fedward data check` accepts, or set data.modalities and data.regions"
+            raise RefusedError(Reason.MODALITY_MISSING, detail, remedy)
+
+    def _data(self) -> dict[str, Any]:
+        standalone_settings.complete_data(self.plan, self.folders)
         data: dict[str, Any] = self.plan["data"]
         return data
 

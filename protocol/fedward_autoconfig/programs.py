@@ -1,4 +1,4 @@
-"""Choose the channels and the labels or classes of a training program that calls `federation.cases()`."""
+"""Choose the channels and the labels or classes of a job without `model.auto`, such as a training program's."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _FIELDS = ("modalities", "regions", "targets")
 def configure_program(
     statistics: Mapping[str, Statistics], given: Mapping[str, Any], silent: SilentSites | None = None
 ) -> Configuration:
-    """Fill in the channels and the regions or classes of a job that has its own training program.
+    """Fill in the channels and the regions or classes of a job without `model.auto`.
 
-    They are chosen from the sites' statistics as for a built-in task. The rest of the spec `given` stays as it is.
+    They are chosen from the sites' statistics as for an automatic job. The rest of the spec `given` stays as it is.
     The `silent` sites train too, but share no statistics.
 
     Raises:

@@ -42,6 +42,7 @@ UNVARIED = {
     "They need other scans than these, which are complete, readable and show two findings.": (
         "data.unreadableCases data.lesion training.channelDropout"
     ),
+    "The studies' programs get their labels from `cases()`, which needs no conversion.": "model.convertsNumbers",
     "They add scores, and leave the model as it is.": (
         "evaluation.trainAlone evaluation.surfaceTolerance evaluation.subgroups"
     ),

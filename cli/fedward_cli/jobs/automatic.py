@@ -1,4 +1,4 @@
-"""Fill in the settings of a job that has `model.auto`.
+"""Fill in the settings of a job that has `model.auto`, and the channels and labels that any other job leaves out.
 
 They are chosen from the sites' data on this machine, or read from the run that the job resumes.
 """
@@ -40,6 +40,7 @@ from fedward_cli.records import (
 )
 from fedward_imaging.training.pretrained import find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
+from fedward_operator.hub.data_defaults import leaves_data_open, with_data_of_sites
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_operator.hub.split_choice import choose_split
 from fedward_operator.hub.withheld_scores import describe_lack
@@ -49,8 +50,8 @@ from fedward_protocol.networks.row import BuiltInNetwork
 from fedward_protocol.networks.table import DEFAULT_FITTED_NETWORK, FALLBACK_SLICE_NETWORK, network_with_tensors
 from fedward_protocol.plan import Network
 from fedward_protocol.plan.data import UNLABELLED
+from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.pretrained import PRETRAINED
-from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_protocol.text import listed
@@ -97,12 +98,14 @@ def configure_job(
     if out and has_begun(out) and (resumed := with_stored_choices(job, out)):
         return resumed
     given = _planned_fields(job.job)
-    job, found = _survey_with_or_without_labels(job, say)
+    if job.job.spec.model.auto is None:
+        if out and has_begun(out) and read_configuration(out) is None:
+            return job  # its plan has the channels and labels
+        return _configured_program(job, given, say) if job.script else _configured_network(job, given, say)
+    found = _survey_usable_sites(job, say)
     shared, silent = as_shared(job, found)
     if not silent:  # a silent site may have further findings
         job = _with_findings_as_targets(job, found, say)
-    if job.job.spec.model.auto is None:
-        return _configured_program(job, given, found)
     has_effort = job.job.spec.model.auto.effort is not None
     nsites = len(job.data_folders())
     cards = machine.with_room(machine.gpus(), nsites) if runs_here else []
@@ -156,14 +159,14 @@ def _survey_with_or_without_labels(job: JobFile, say: Callable[[str], None]) -> 
         return job, _survey_usable_sites(job, say)
     except InputError as error:
         data = job.job.spec.data
-        if job.job.spec.model.script is None or data.format != "auto" or data.names_labels:
+        if data.format != "auto" or data.names_labels:
             raise
         from fedward_imaging.datasets.opening import has_no_labels
 
         if not all(map(has_no_labels, job.data_folders().values())):
             hint = f"if the program needs no masks or classes, add --set data.format={UNLABELLED}"
             raise InputError(*error.messages, hint) from error
-    say("no site has masks or classes, so the program gets the scans without labels")
+    say("Fedward finds no masks or classes at any site, so federation.cases() gives the scans without labels")
     spec = _fields(job.job)
     job = job.with_spec(spec | {"data": spec["data"] | {"format": UNLABELLED}})
     return job, _survey_usable_sites(job, say)
@@ -203,17 +206,55 @@ def _explain_missing_statistics(site: str, command: str, split: SplitSizes | Non
 def _is_automatic(job: JobFile) -> bool:
     """Return whether settings of a job have to be chosen from the sites' data.
 
-    That is so for a job with `model.auto`, and for a not yet configured training program that calls `cases()`, which
-    takes its channels and labels from the data.
+    That is so for a job with `model.auto`. A program, and a network without channels or labels, take those from the
+    data unless they have been configured.
     """
     spec = job.job.spec
-    if spec.model.script is None:
-        return spec.model.auto is not None
-    return job.configuration is None and spec.data.format != "files" and asks_for_cases(job.code or {})
+    if spec.model.auto is not None:
+        return True
+    if job.configuration is not None:
+        return False
+    return spec.data.format != "files" if spec.model.script else leaves_data_open(spec)
 
 
-def _configured_program(job: JobFile, given: dict[str, Any], found: SiteData) -> JobFile:
+def _configured_network(job: JobFile, given: dict[str, Any], say: Callable[[str], None]) -> JobFile:
+    """Give a built-in job without `model.auto` the channels and labels of its data, if those are on this machine."""
+    try:
+        found = survey_sites(job, say)
+    except (InputError, ModuleNotFoundError):  # such a job can be planned without data and their readers
+        return job
+    job = replace(job, site_data=found)
+    statistics = {site: found.statistics[site] for site in training_sites(found.statistics, job.job.spec.evaluation)}
+    try:
+        explicit, chosen = with_data_of_sites(job.job, statistics)
+    except UnresolvableError as error:
+        raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
+    if not chosen:
+        return job
+    choices = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in chosen)
+    return _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=choices), found)
+
+
+def _configured_program(job: JobFile, given: dict[str, Any], say: Callable[[str], None]) -> JobFile:
+    """Give a program the channels and labels of its data, or else leave the data to it, which may know their layout."""
+    try:
+        surveyed, found = _survey_with_or_without_labels(job, say)
+        return _with_channels_and_labels(surveyed, given, found, say)
+    except InputError as error:
+        causes = tuple(error.messages)
+    except ModuleNotFoundError as error:  # a program also runs without the libraries that read scans
+        causes = (f"reading scans needs the package {error.name}",)
+    spec = deepcopy(given)
+    spec["data"].setdefault("format", "files")
+    return replace(_completed(job, Configuration(given=given, spec=spec, choices=()), None), unknown_data=causes)
+
+
+def _with_channels_and_labels(
+    job: JobFile, given: dict[str, Any], found: SiteData, say: Callable[[str], None]
+) -> JobFile:
     shared, silent = as_shared(job, found)
+    if not silent:
+        job = _with_findings_as_targets(job, found, say)
     try:
         chosen = configure_program(shared.statistics, _planned_fields(job.job), silent)
     except ConfigurationError as error:

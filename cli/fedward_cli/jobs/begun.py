@@ -36,6 +36,13 @@ class _Given(Record):
     version: int = 1
     spec: dict[str, Any]
 
+    def migrated(self) -> dict[str, Any]:
+        """Return the fields without a script's `data.format: files`, which Fedward may have set in the user's place."""
+        data = self.spec.get("data", {})
+        if "script" not in self.spec.get("model", {}) or data.get("format") != "files":
+            return self.spec
+        return self.spec | {"data": {name: value for name, value in data.items() if name != "format"}}
+
 
 @dataclass(frozen=True, slots=True)
 class BegunRun:
@@ -54,7 +61,7 @@ class BegunRun:
         """
         plan = folder.read_plan()
         if folder.given.exists():
-            return cls(plan, parse(_Given, folder.given.read_bytes(), str(folder.given)).spec)
+            return cls(plan, parse(_Given, folder.given.read_bytes(), str(folder.given)).migrated())
         configuration = read_configuration(folder.out)
         return cls(plan, configuration.spec if configuration else None)
 

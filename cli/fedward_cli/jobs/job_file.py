@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -76,6 +76,8 @@ class JobFile:
         has_own_folders: Whether the sites are folders that the user has named, and no hospitals with policies.
         masks: What each site scores, if the job evaluates a folder of masks.
         unordered_targets: The targets whose classes were copied into the spec, in an order that no user has chosen.
+        numbering_clash: The field of that name for a new plan, once the sites' numbers were compared.
+        unknown_data: Why a program's channels and labels could not be taken from the sites' data.
     """
 
     path: Path
@@ -100,6 +102,8 @@ class JobFile:
     has_own_folders: bool = False
     masks: Mapping[str, ScoredMasks] = field(default_factory=dict)
     unordered_targets: frozenset[str] = frozenset()
+    numbering_clash: str = ""
+    unknown_data: tuple[str, ...] = ()
 
     @property
     def needs_hub(self) -> bool:
@@ -122,6 +126,12 @@ class JobFile:
             return None
         return Script(files=dict(self.code or {}), **source.model_dump(exclude={"config_map"}))
 
+    def unknown_data_note(self) -> Iterator[str]:
+        """Yield the lines that say why a program gets no cases, channels or labels, if that is so."""
+        if self.unknown_data:
+            yield "note: the program must find its cases, channels and labels by itself, because Fedward cannot:"
+            yield from (f"  {cause}" for cause in self.unknown_data)
+
     @property
     def is_named_after_folder(self) -> bool:
         """Whether the job is a `train.py`, which takes its name from the folder that it lies in."""
@@ -134,7 +144,7 @@ class JobFile:
             InputError: the job cannot become a plan.
         """
         if self.begun is None:
-            return self._resolve(uid)
+            return self._resolve(uid).model_copy(update={"numbering_clash": self.numbering_clash})
         plan = self._resolve(self.begun.plan.job.uid)
         if self.is_named_after_folder:
             # Renaming that folder does not make it another job.

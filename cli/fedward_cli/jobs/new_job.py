@@ -17,7 +17,6 @@ from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.datasets.unopened import is_present
 from fedward_protocol.plan import metric_name
-from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tasks import task_of_job
 
@@ -77,7 +76,7 @@ def new_job(
             model["script"]["include"] = included
     return [
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": config_map}, "data": files},
-        _job(name, plain_spec({} if asks_for_cases(files) else {"format": "files"}) | {"model": model}),
+        _job(name, plain_spec({}) | {"model": model}),
     ]
 
 
@@ -140,7 +139,7 @@ def _job(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
 def _data_of(folder: Path) -> dict[str, Any]:
     """Return `modalities` and `regions` from a folder's dataset.json, with one region for each label.
 
-    Without that file the result is empty, so the BraTS defaults apply.
+    Without that file the result is empty.
     """
     from fedward_imaging.datasets import DESCRIPTION, read_description
 

@@ -10,10 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.jobs.program_files import files_left_behind
+from fedward_cli.jobs.program_files import files_left_behind, syntax_nodes
 from fedward_cli.jobs.project import ENTRY, MARKERS, entry_beside
 from fedward_protocol.plan import Script
-from fedward_protocol.program_syntax import syntax_nodes
 
 _LOCKED_MODULES = """
     PIL SimpleITK absl annotated_types anyio attr attrs bs4 cffi click cloudpickle contourpy cryptography cuda cycler

@@ -6,15 +6,14 @@ import ast
 import glob
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_protocol.bundle import MOST_NBYTES
-from fedward_protocol.plan import Plan, Script
+from fedward_protocol.plan import Script
 from fedward_protocol.plan.model import INCLUDED_PATH
-from fedward_protocol.program_syntax import asks_for_cases, parse_source, syntax_nodes
 
 _ELSEWHERE = "name weights with --set model.initial.file=FILE, and put other such files into an image"
 
@@ -70,7 +69,7 @@ def program_files(program: Path, included: Sequence[str] = (), root: Path | None
     A key has no slashes, so models/unet.py becomes models.unet.py. Paths start at `root`, or in the program's folder.
 
     Raises:
-        InputError: a file cannot be read or stored, or this is no training program.
+        InputError: a file cannot be read or stored.
     """
     files: dict[str, str] = {}
     origins: dict[str, Path] = {}
@@ -88,11 +87,9 @@ def program_files(program: Path, included: Sequence[str] = (), root: Path | None
         files[key] = _read_text(path)
         if path.suffix == ".py":
             try:
-                pending += _imported_files(parse_source(files[key]), path, root)
+                pending += _imported_files(_parse(files[key]), path, root)
             except SyntaxError as error:
                 raise InputError(f"{path}: line {error.lineno}: {error.msg}") from error
-    if not any(re.search(r"\bfedward\b[\s\S]*\bconnect\b", text) for text in files.values()):
-        raise InputError(f"{program}: never calls fedward.connect(), so it cannot take part")
     return files
 
 
@@ -129,21 +126,17 @@ def _imported_files(tree: ast.Module, path: Path, folder: Path) -> Iterator[Path
                 yield from (each for each in (base.with_suffix(".py"), base / "__init__.py") if each.is_file())
 
 
-def cohort_covers_labels(plan: Plan) -> bool:
-    """Return whether a job's cohorts show any change of its labels. A program may take them from any file or column."""
-    script = plan.model.script
-    if script is None:
-        return plan.model.is_built_in
-    return asks_for_cases(script.files) and not any(".column(" in source for source in script.files.values())
+def _parse(text: str) -> ast.Module:
+    """Parse the text of a Python file, which may begin with a byte order mark."""
+    return ast.parse(text.removeprefix("\ufeff"))
 
 
-def never_asks_for_cases(files: Mapping[str, str]) -> bool:
-    """Return whether a program's files are known, and call `cases()` on no object, whatever its name."""
-    for node in syntax_nodes(Script(files=dict(files))):
-        match node:
-            case ast.Call(func=ast.Attribute(attr="cases"), args=[]):
-                return False
-    return bool(files)
+def syntax_nodes(script: Script) -> Iterator[ast.AST]:
+    """Yield the AST nodes of a program's Python files, each before its children. Base only hints on them."""
+    for key, text in script.files.items():
+        if key.endswith(".py"):
+            with suppress(SyntaxError, ValueError):  # reported when the program starts
+                yield from ast.walk(_parse(text))
 
 
 def files_left_behind(program: Path, script: Script) -> list[str]:

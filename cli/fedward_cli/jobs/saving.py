@@ -37,10 +37,13 @@ def configure_for_hub(job: JobFile, say: Callable[[str], None]) -> JobFile:
     """
     try:
         configured = configure_job(with_default_policy(job), say, runs_here=False)
+        causes = configured.unknown_data
     except InputError as error:
+        causes = tuple(error.messages)
+    if causes:
         configured = configure_job(job, say, runs_here=False)
-        for message in error.messages:
-            say(f"warning: {UNDER_DEFAULT}, {message}")
+        for cause in () if configured.unknown_data else causes:
+            say(f"warning: {UNDER_DEFAULT}, {cause}")
         return configured
     with suppress(InputError):  # saving reports what is wrong with the job
         say(describe_changes(configure_job(job, lambda _: None, runs_here=False).plan(), configured.plan()))
@@ -123,6 +126,7 @@ def _conditions(job: JobFile) -> Iterator[str]:
         yield from (f"note: {each}" for each in lost_parts(job.configuration.choices))
     findings = job.site_data.unsolved(spec.data.modalities) if job.site_data else []
     yield from in_full(findings)
+    yield from job.unknown_data_note()
     yield from (f"warning: {each}" for each in job.cautions())
     if job.weights and spec.model.script:
         yield (

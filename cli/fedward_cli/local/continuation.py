@@ -11,12 +11,12 @@ from pathlib import Path
 
 from fedward.checkpoints import SCHEDULE_FOLLOWS_JOB, has_checkpoints
 from fedward_cli.errors import InputError
+from fedward_cli.folders.program_calls import cohort_covers_labels
 from fedward_cli.folders.run import BASELINE_RUNS, Folder
 from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.folders.run_data import digests_folder
 from fedward_cli.jobs.begun import BegunRun
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.jobs.program_files import cohort_covers_labels
 from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.cohorts import cohort_notes
 from fedward_cli.records import (
@@ -145,7 +145,8 @@ def resume_with_changed_data(folder: Folder, plan: Plan, sites: Sequence[str], s
 
 def _notices_corrections(folder: Folder, plan: Plan, site: str) -> bool:
     """Return whether a site's cohort shows every change of its validation cases. That needs their contents."""
-    return cohort_covers_labels(plan) and any(member.content for member in cohort_of(folder, site).members)
+    has_contents = any(member.content for member in cohort_of(folder, site).members)
+    return has_contents and cohort_covers_labels(folder, plan, site)
 
 
 def _mark_of_change(folder: Folder, site: str) -> Path:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
+from fedward_cli.folders.program_calls import has_read_own_files
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import cohort_of
 from fedward_cli.jobs.findings import SiteData
@@ -26,7 +27,6 @@ from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
-from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.splits import Split
 
 _VERBS = {Split.TRAINING: "trained", Split.VALIDATION: "validated"}
@@ -110,8 +110,7 @@ def record_near_copies(
         The overlap within the run.
     """
     groups = found.near_copies if found else []
-    lists_own_cases = not (plan.model.is_built_in or asks_for_cases(job.code or {}))
-    overlap = overlap_within_run(folder, plan, groups, lists_own_cases=lists_own_cases)
+    overlap = overlap_within_run(folder, plan, groups, lists_own_cases=has_read_own_files(folder, plan))
     if not plan.rounds.count or not (groups or overlap.seen):
         return overlap
     path = folder.out / WARNINGS
@@ -149,9 +148,7 @@ def _near_duplicate_warning(
 
 def _may_count(seen: Sequence[SeenCase], plan: Plan, job: JobFile | None) -> bool:
     """Return whether the report, which is passed on, may have the numbers of these cases."""
-    from fedward_imaging.datasets import may_be_private
-
-    if may_be_private(plan.training, plan.evaluation, plan.model.script):
+    if plan.has_patient_privacy:
         # An exact number would undermine the noisy ones.
         return False
     if job is None:

@@ -18,7 +18,7 @@ from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
 from fedward_cli.jobs.portability import file_notes
-from fedward_cli.jobs.raw_labels import check_numbering
+from fedward_cli.jobs.raw_labels import raw_label_findings, with_checked_numbering
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
@@ -93,7 +93,7 @@ def _data_if_present(job: JobFile) -> SiteData | None:
 def _document(job: JobFile) -> dict[str, Any]:
     plan = with_forgotten_sites(job).check_local().plan() if job.policies else job.plan()
     if job.policies:
-        check_numbering(job)
+        plan = with_checked_numbering(job).plan()
     else:
         job.check_substitutes(plan)
     model = None if _missing_packages(job) else _first_model(job, plan)
@@ -159,6 +159,9 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield from in_full(findings)
     else:
         yield from (f"warning: {with_details(finding)}" for finding in opt_out_findings(job))
+    if job.policies:
+        yield from (f"warning: {with_details(finding)}" for finding in raw_label_findings(job))
+    yield from job.unknown_data_note()
     yield from (f"warning: {each}" for each in job.cautions())
     if warning := direction_warning(evaluation_of(job.job.spec), job.job.spec.data.regions):
         yield f"warning: {warning}"
@@ -250,7 +253,10 @@ def _scores_left_out(spec: FederatedJobSpec) -> Iterator[str]:
 
 
 def _first_model(job: JobFile, plan: Plan) -> FirstModel:
-    return describe_chosen_model(job, plan) if is_chosen(job, plan) else create_first_model(plan, job.path)
+    try:
+        return describe_chosen_model(job, plan) if is_chosen(job, plan) else create_first_model(plan, job.path)
+    except InputError as error:
+        raise InputError(*error.messages, *job.unknown_data) from error
 
 
 def create_first_model(plan: Plan, source: Path) -> FirstModel:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.program_calls import is_read_by_fedward
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import cohort_of, key_file
 from fedward_cli.folders.run_data import digests_folder
@@ -18,7 +19,6 @@ from fedward_cli.report.wording import plural
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
-from fedward_protocol.program_syntax import asks_for_cases
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.releases import VERSION
 
@@ -42,9 +42,7 @@ def other_reading(run: Folder, site: str, root: Path) -> str:
         key = key_file(run).read_bytes()
     except (OSError, InputError, RefusedError):  # whoever needs these files reports their damage
         return ""
-    script = plan.model.script
-    is_read_by_fedward = asks_for_cases(script.files) if script else plan.model.is_built_in
-    if not (is_read_by_fedward and cohort.members and root.is_dir()):
+    if not (cohort.members and root.is_dir() and is_read_by_fedward(run, plan, site)):
         return ""
     try:
         count = _count_differences(root, plan, site, key, cohort)

@@ -19,7 +19,7 @@ from fedward_cli.jobs.findings import SiteData, with_details
 from fedward_cli.jobs.guarantees import gaps_in_guarantee
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import gpu_shortage, gpu_warning
-from fedward_cli.jobs.raw_labels import check_numbering, raw_label_findings
+from fedward_cli.jobs.raw_labels import raw_label_findings, with_checked_numbering
 from fedward_cli.jobs.site_data import (
     near_copies_of_program,
     opt_out_findings,
@@ -53,6 +53,7 @@ from fedward_protocol import logs
 from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import invalid_variables
+from fedward_protocol.reasons import Reason
 
 
 def run_local(
@@ -101,7 +102,7 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
         check_copies(job.data_folders().values())
         found = job.site_data
         if is_new:  # a begun run continues, with a warning
-            check_numbering(job)
+            job = with_checked_numbering(job)
             if job.job.spec.built_in_task and job.plan().only_tests:
                 found = survey_for_evaluation(job, view.say)
         with output_folder(folder.out), ExitStack() as after, locked(folder):
@@ -130,7 +131,10 @@ def _run(job: JobFile, folder: Folder, view: View, *, report: bool, stop: thread
             announce_duration(job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
             run = LocalRun(folder, job, attempt, view, stop, cautions, found)
-            return asyncio.run(run.supervised(before, report=report))
+            result = asyncio.run(run.supervised(before, report=report))
+            for line in job.unknown_data_note() if _has_lacked_data(result) else ():
+                view.say(line)
+            return result
     finally:
         view.close()
 
@@ -170,11 +174,20 @@ def _review_declarations(folder: Folder, job: JobFile, view: View, *, is_complet
 
     They are not stored if the run's training has already completed.
     """
-    findings = [*opt_out_findings(job), *raw_label_findings(job)]
+    findings = list(opt_out_findings(job))
+    if job.job.spec.model.bundle:  # whether they concern a script shows only in its calls
+        findings += raw_label_findings(job)
     for finding in findings:
         view.warn(finding.finding, with_details(finding))
     if not is_complete and (findings or (folder.out / WARNINGS).exists()):
         write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.finding for each in findings)))
+
+
+def _has_lacked_data(result: Result) -> bool:
+    """Return whether a run has failed over its channels or labels."""
+    reasons = {each.reason for each in (result.failure, *result.problems) if each}
+    of_data = {Reason.MODALITY_MISSING, Reason.LABEL_MISSING, Reason.DATASET_FORMAT_UNKNOWN}
+    return result.state == "Failed" and not reasons.isdisjoint(of_data)
 
 
 def _completed_before(folder: Folder) -> Result | None:

@@ -25,6 +25,7 @@ from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.lost_parts import lost_parts
 from fedward_cli.jobs.machine import disk_shortage
+from fedward_cli.jobs.raw_labels import with_numbering_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import devices, extras
 from fedward_cli.local.continuation import consequences
@@ -493,6 +494,7 @@ class LocalRun:
             result = with_delivered_file(result, self.folder, self.attempt.plan)
             again = self.testing is not None
             own = record_near_copies(self.folder, self.job, self.attempt.plan, self.site_data, again=again)
+            result = with_numbering_warnings(result, self.folder, self.job, self.attempt.plan)
             result = with_overlap(result, self.folder, self.job, own, self.earlier_overlap)
             result = with_held_out_sets(result, self.folder, self.attempt.plan, self.earlier_overlap)
             result = with_insight(result, self.folder, self.job, self.attempt.plan)

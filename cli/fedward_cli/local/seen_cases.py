@@ -54,7 +54,6 @@ def leave_out_seen_cases(
         return
     try:
         from fedward_cli.local.cohort_scans import expected_cases
-        from fedward_imaging.datasets import may_be_private
     except ModuleNotFoundError:  # a program also runs without the libraries that read scans
         return
 
@@ -69,7 +68,7 @@ def leave_out_seen_cases(
     rescored = _rescored_sites(folder, job, plan)
     _refuse_unknown_patients({site: cases for site, cases in expected.items() if site in rescored}, earlier)
     seen = earlier.seen
-    is_private = may_be_private(plan.training, plan.evaluation, plan.model.script)
+    is_private = plan.has_patient_privacy
     if is_private:
         # One patient's scan must not decide whether another is scored.
         seen = [each for each in seen if not each.is_near_duplicate]

@@ -16,7 +16,7 @@ from fedward_autoconfig.footprint import classification_footprint, halves_featur
 from fedward_imaging.classification.feature_store import FeatureStore, SharedFeatures
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets import CaseTable, Checked, Selection, may_be_private, wanted_channels
+from fedward_imaging.datasets import CaseTable, Checked, Selection, wanted_channels
 from fedward_imaging.datasets.checking import Scan, check_each
 from fedward_imaging.datasets.job_cases import JobCases
 from fedward_imaging.datasets.opening import CheckedDataset, Dataset, open_dataset
@@ -47,7 +47,7 @@ def load_features(
         RefusedError: a dataset cannot be used.
     """
     channels = wanted_channels(plan.data)
-    is_private = may_be_private(plan.training, plan.evaluation, None)
+    is_private = plan.has_patient_privacy
 
     def keep(scan: Scan) -> Features:
         return backbone.submit(compute, pictures_of_scan(scan, plan)).result()

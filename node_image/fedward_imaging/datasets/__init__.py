@@ -82,7 +82,7 @@ from fedward_imaging.datasets.names import (
 from fedward_imaging.datasets.parsing.patient_patterns import PatientPatternError, check_pattern, find_patient
 from fedward_imaging.datasets.record_location import delete_abandoned, file_of_digests, record_folder
 from fedward_imaging.datasets.refusals import UndescribedError, at_site, descriptions_for, explain, setting
-from fedward_imaging.datasets.selection import Selection, check_patient_pattern, may_be_private
+from fedward_imaging.datasets.selection import Selection, check_patient_pattern
 from fedward_imaging.datasets.snapshot import Snapshot
 
 __all__ = [
@@ -123,7 +123,6 @@ __all__ = [
     "file_of_digests",
     "find_patient",
     "matched_names",
-    "may_be_private",
     "misnamed_files",
     "normal_name",
     "parse_description",

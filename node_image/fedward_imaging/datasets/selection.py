@@ -13,8 +13,7 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import ct_channels, wanted_channels
 from fedward_imaging.datasets.splits.patients import group_cases
 from fedward_protocol.datasets.classes import Wanted
-from fedward_protocol.plan import Data, Evaluation, Plan, Script, Training
-from fedward_protocol.program_syntax import may_report_epsilon
+from fedward_protocol.plan import Data, Plan
 from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 
@@ -78,7 +77,6 @@ class Selection:
         Raises:
             RefusedError: MODALITY_MISSING if the plan names a channel twice.
         """
-        is_private = _has_patient_privacy(plan.training, plan.evaluation)
         return cls(
             data=plan.data,
             seed=plan.split_seed,
@@ -88,8 +86,8 @@ class Selection:
             may_lack_channels=bool(plan.training.channel_dropout),
             is_external=is_external,
             counts_other_classes=True,
-            counts_empty_targets=is_private,
-            joins_near_copies=not may_be_private(plan.training, plan.evaluation, plan.model.script),
+            counts_empty_targets=plan.has_patient_privacy,
+            joins_near_copies=not plan.has_patient_privacy,
             min_cases=min_cases,
             is_program=not plan.model.is_built_in,
             ct_channels=ct_channels(plan),
@@ -114,16 +112,6 @@ class Selection:
         if data.format == "auto":
             data = data.model_copy(update={"format": layout})
         return cls(data, targets=targets, may_lack_channels=True)
-
-
-def may_be_private(training: Training, evaluation: Evaluation, script: Script | None) -> bool:
-    """Return whether a job may state an ε for each patient. A program reports its own only after the split is drawn."""
-    return _has_patient_privacy(training, evaluation) or (script is not None and may_report_epsilon(script))
-
-
-def _has_patient_privacy(training: Training, evaluation: Evaluation) -> bool:
-    """Return whether a job's training or its scores have differential privacy for each patient."""
-    return training.differential_privacy is not None or evaluation.noise is not None
 
 
 def check_patient_pattern(data: Data) -> None:

@@ -24,7 +24,6 @@ from fedward_imaging.datasets import (
     Exclusion,
     Selection,
     Snapshot,
-    may_be_private,
     misnamed_files,
     read_text,
 )
@@ -106,7 +105,7 @@ def read_declarations(
 
 def declarations_of_job(root: Path, plan: Plan, *, is_external: bool) -> Declarations:
     """Return `read_declarations` for a site of the job with this plan."""
-    is_private = may_be_private(plan.training, plan.evaluation, plan.model.script)
+    is_private = plan.has_patient_privacy
     return read_declarations(root, plan.data, draws_split=not is_external, is_private=is_private, finds_copies=True)
 
 

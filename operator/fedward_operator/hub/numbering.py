@@ -1,26 +1,27 @@
 """Compare how the sites number labels, channels and classes, for a bundle or a program that reads the files itself.
 
-The hub takes the numbers from the shared statistics, and the command line from the sites' folders.
+The hub takes the numbers from the shared statistics, and the command line from the sites' folders. Neither knows
+whether a program will call `federation.cases()`, so its plan carries the clash to the client, which does.
 """
 
 from __future__ import annotations
 
-import ast
-import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import permutations
 from typing import TypeVar
 
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
+from fedward_operator.hub.planning import FieldError, UnresolvableError
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
-from fedward_protocol.program_syntax import asks_for_cases, syntax_nodes
 from fedward_protocol.text import listed
 
-_OR_BY_NAME = "or use a built-in task or federation.cases()"
+_OR_BY_NAME = "use a built-in task or federation.cases(), or set model.convertsNumbers if the code converts them"
+_LONGEST_CLASH = 1000
 
 _Key = TypeVar("_Key", str, tuple[str, str])
 _Stored = Mapping[_Key, frozenset[str]]
@@ -60,77 +61,92 @@ class Numbering:
         return cls(labels, channels, folders=folders)
 
 
-def reads_files_itself(plan: Plan) -> bool:
-    """Return whether a job sees the numbers in the files, instead of cases that are matched by name."""
-    script = plan.model.script
-    return not (plan.model.is_built_in or (script and asks_for_cases(script.files)))
-
-
 def compare_numberings(plan: Plan, sites: Mapping[str, Numbering]) -> Iterator[Finding]:
-    """Yield the differences that concern a job. Where its code may convert the numbers, they are not fatal."""
-    if not reads_files_itself(plan):
+    """Yield the differences that concern code which reads the files itself. A number with two meanings is an error."""
+    if plan.model.is_built_in:
         return
-    yield from _channels(plan, {site: each.channels for site, each in sites.items()})
+    yield from _channels({site: each.channels for site, each in sites.items()})
     if not plan.data.is_unlabelled:
-        yield from _labels(plan, {site: each.labels for site, each in sites.items()})
-        yield from _cells(plan, {site: each.cells for site, each in sites.items()})
-        yield from _folders(plan, {site: each.folders for site, each in sites.items()})
+        yield from _labels({site: each.labels for site, each in sites.items()})
+        yield from _cells({site: each.cells for site, each in sites.items()})
+        yield from _folders({site: each.folders for site, each in sites.items()})
 
 
-def _mismatch(code: Code, sites: tuple[str, ...], message: str, remedy: str, *, is_fatal: bool) -> Finding:
-    """Return a difference between the numberings. It is an error if the job would evidently mix the names up."""
-    return Finding(code=code, severity="error" if is_fatal else "warning", sites=sites, message=message, remedy=remedy)
+def clash_for_client(plan: Plan, differences: Iterable[Finding], capabilities: Capabilities = ALL_CAPABILITIES) -> str:
+    """Return the `numberingClash` of a new plan, whose job does not declare that it converts the numbers.
+
+    Raises:
+        UnresolvableError: the numbers clash, and no client would stop the job. A bundle always reads the files itself,
+            and a site of the last release does not check what a program calls.
+    """
+    clash = ". ".join(f"{each.text} [{each.code}]" for each in differences if each.severity == "error")
+    if not clash:
+        return ""
+    if plan.model.bundle:
+        raise UnresolvableError(FieldError(("spec", "model", "bundle"), clash))
+    if capabilities.is_ruled_out(Capability.NUMBERING_CLASH):
+        text = (
+            f"{clash}. Set that field also if the program calls federation.cases(), which cannot be checked, because "
+            f"{capabilities.obstacle_to(Capability.NUMBERING_CLASH)}"
+        )
+        raise UnresolvableError(FieldError(("spec", "model", "script"), text))
+    return clash[:_LONGEST_CLASH]
 
 
-def _channels(plan: Plan, by_site: Mapping[str, Mapping[str, int]]) -> Iterator[Finding]:
+def _mismatch(code: Code, sites: tuple[str, ...], cause: str, remedy: str, *, is_fatal: bool) -> Finding:
+    """Return a difference between the numberings. It is an error if it would mix the names up."""
+    return Finding(
+        code=code,
+        severity="error" if is_fatal else "warning",
+        sites=sites,
+        message=f"{cause}, which misleads code that reads the files itself",
+        remedy=f"{remedy}, {_OR_BY_NAME}",
+    )
+
+
+def _channels(by_site: Mapping[str, Mapping[str, int]]) -> Iterator[Finding]:
     names, sites = _differing(by_site)
     if names:
-        message = f"the sites give the channels {listed(names)} different numbers, and this job reads the scans itself"
-        remedy = f"store the channels in the same order at all sites, look them up in dataset.json, {_OR_BY_NAME}"
-        yield _mismatch(Code.CHANNEL_ORDER_DIFFERS, sites, message, remedy, is_fatal=not _may_convert(plan, names))
+        cause = f"the sites give the channels {listed(names)} different numbers"
+        remedy = "store the channels in the same order at all sites"
+        yield _mismatch(Code.CHANNEL_ORDER_DIFFERS, sites, cause, remedy, is_fatal=True)
 
 
-def _labels(plan: Plan, by_site: Mapping[str, _Stored[str]]) -> Iterator[Finding]:
+def _labels(by_site: Mapping[str, _Stored[str]]) -> Iterator[Finding]:
     names, sites = _differing(by_site)
     if not names:
         return
-    cause = f"the sites declare different values for {listed(names)}"
     # Code that only tells a label from 0 is right as long as no value has two meanings.
     clash = _find_clash(by_site)
-    message = f"{clash or cause}, and this job reads the masks itself"
-    remedy = f"give each label the same value in the masks of all sites, {_OR_BY_NAME}"
-    is_fatal = bool(clash) and not _may_convert(plan, names)
-    yield _mismatch(Code.LABEL_VALUES_DIFFER, sites, message, remedy, is_fatal=is_fatal)
+    cause = clash or f"the sites declare different values for {listed(names)}"
+    remedy = "give each label the same value in the masks of all sites"
+    yield _mismatch(Code.LABEL_VALUES_DIFFER, sites, cause, remedy, is_fatal=bool(clash))
 
 
-def _cells(plan: Plan, by_site: Mapping[str, _Stored[tuple[str, str]]]) -> Iterator[Finding]:
+def _cells(by_site: Mapping[str, _Stored[tuple[str, str]]]) -> Iterator[Finding]:
     keys, sites = _differing(by_site)
     if keys:
         names = sorted({name for _, name in keys})
-        message = f"the sites' tables write the classes {listed(names)} differently, and this job reads them itself"
-        remedy = f"write each class alike at all sites, {_OR_BY_NAME}"
+        cause = f"the sites' tables write the classes {listed(names)} differently"
         # Code may well accept both "yes" and 1, so only a cell with two meanings is fatal.
         has_clash = False
         for column in {column for column, _ in keys}:
             of_column = {site: _cells_of(own, column) for site, own in by_site.items()}
             has_clash |= bool(_find_clash(of_column))
-        is_fatal = has_clash and not _may_convert(plan, names)
-        yield _mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, is_fatal=is_fatal)
+        remedy = "write each class alike at all sites"
+        yield _mismatch(Code.CLASS_ORDER_DIFFERS, sites, cause, remedy, is_fatal=has_clash)
 
 
 def _cells_of(cells: _Stored[tuple[str, str]], column: str) -> _Stored[str]:
     return {name: texts for (own, name), texts in cells.items() if own == column}
 
 
-def _folders(plan: Plan, by_site: Mapping[str, Mapping[tuple[str, str], int]]) -> Iterator[Finding]:
+def _folders(by_site: Mapping[str, Mapping[tuple[str, str], int]]) -> Iterator[Finding]:
     keys, sites = _differing(by_site)
-    every_class = {name for own in by_site.values() for _, name in own}
-    is_listed = any(target.classes for target in plan.data.targets or ()) or _names_all(plan, every_class)
-    if keys and not is_listed:
-        names = listed(sorted({name for _, name in keys}))
-        message = f"the sites' folders number the classes {names} differently, and this job reads them itself"
-        remedy = f"list all classes in the program, and number them by that list, {_OR_BY_NAME}"
-        yield _mismatch(Code.CLASS_ORDER_DIFFERS, sites, message, remedy, is_fatal=not _is_hidden(plan))
+    if keys:
+        cause = f"the sites' folders number the classes {listed(sorted({name for _, name in keys}))} differently"
+        remedy = "give all sites the same folders"
+        yield _mismatch(Code.CLASS_ORDER_DIFFERS, sites, cause, remedy, is_fatal=True)
 
 
 def _differing(by_site: Mapping[str, Mapping[_Key, object]]) -> tuple[list[_Key], tuple[str, ...]]:
@@ -149,35 +165,3 @@ def _find_clash(by_site: Mapping[str, _Stored[str]]) -> str:
             if name in own and (taken := (own[name] - other[name]) & other[rival]):
                 return f"the value {min(taken)} is {name} at {site}, but {rival} at {other_site}"
     return ""
-
-
-def _may_convert(plan: Plan, names: Collection[str]) -> bool:
-    """Return whether a program may look up each site's numbers. A bundle treats all sites alike."""
-    script = plan.model.script
-    if script is None:
-        return False
-    reads_description = any("dataset.json" in text for text in script.files.values())
-    return _is_hidden(plan) or reads_description or _names_all(plan, names)
-
-
-def _is_hidden(plan: Plan) -> bool:
-    """Return whether the program is only in the trainer's image."""
-    return plan.model.script is not None and not plan.model.script.files
-
-
-def _names_all(plan: Plan, names: Collection[str]) -> bool:
-    """Return whether each name is a string in the job's code, or a word in its arguments or its other files."""
-    script, bundle = plan.model.script, plan.model.bundle
-    strings = []
-    texts = []
-    if script:
-        constants = (node.value for node in syntax_nodes(script) if isinstance(node, ast.Constant))
-        strings = [value for value in constants if isinstance(value, str)]
-        texts = [*script.args, *(text for key, text in script.files.items() if not key.endswith(".py"))]
-    elif bundle:
-        # Its metadata describe the outputs, but number nothing.
-        texts = [text for key, text in bundle.files.items() if not key.endswith("metadata.json")]
-    for text in texts:
-        strings += re.split(r"""["',:=\[\]\n]|- """, text) + text.split()
-    known = {spelling(each.strip()) for each in set(strings) for spelling in (class_name, label_name)}
-    return known.issuperset(names)

@@ -29,11 +29,12 @@ from fedward_operator.api.typed_dicts import FederatedJobStatusDict
 from fedward_operator.hub.cache import Heartbeat, HubCaches, own
 from fedward_operator.hub.cautions import cautions, lost_network
 from fedward_operator.hub.children import Owner, child_manifest
+from fedward_operator.hub.data_defaults import with_data_of_sites
 from fedward_operator.hub.duration import estimate
 from fedward_operator.hub.effort import lowered_effort, sites_with_gpu
 from fedward_operator.hub.losses import write_losses
 from fedward_operator.hub.masking import Trainers, why_unmasked
-from fedward_operator.hub.numbering import Numbering, compare_numberings
+from fedward_operator.hub.numbering import Numbering, clash_for_client, compare_numberings
 from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (
     FieldError,
@@ -233,19 +234,22 @@ class Planner:
                 cpu_sites=on_cpus,
                 silent=shared.silent,
             )
+            job, of_data = with_data_of_sites(job, shared.statistics, heartbeats.keys() - shared.statistics.keys())
+            choices += of_data
             trainers = _trainers(heartbeats.values())
             code = await self._code(owner, spec)
             capabilities = Capabilities.of_sites(versions)
             plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers, capabilities)
             check_substitutes(given, plan, earlier)
+            numberings = {site: Numbering.of_statistics(each) for site, each in statistics.items()}
+            mismatches = [] if spec.model.converts_numbers else list(compare_numberings(plan, numberings))
+            plan = plan.model_copy(update={"numbering_clash": clash_for_client(plan, mismatches, capabilities)})
         except UnresolvableError as error:
             reason = reasons.STATISTICS_MISSING if isinstance(error, StatisticsMissingError) else reasons.SPEC_INVALID
             return Problem(reason, str(error)[:2048])
-        numberings = {site: Numbering.of_statistics(each) for site, each in statistics.items()}
-        mismatches = list(compare_numberings(plan, numberings))
         lack = lack_of_findings(plan.training_sites, statistics, plan.data) if plan.rounds.count else ""
-        if conflict := lack or ". ".join(each.text for each in mismatches if each.severity == "error"):
-            return Problem(reasons.SPEC_INVALID, conflict[:2048])
+        if lack:
+            return Problem(reasons.SPEC_INVALID, lack[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:

@@ -14,7 +14,7 @@ from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.inheritance import Inheritance, inherit
 from fedward_autoconfig.inputs.silent_sites import FieldsNeededError, SilentSites
 from fedward_autoconfig.small_sites import SiteSize
-from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities
+from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
@@ -305,7 +305,7 @@ def resolve(
     weights: str | None = None,
     ancestors: tuple[Ancestor, ...] = (),
     trainers: masking.Trainers = masking.CURRENT_TRAINERS,
-    capabilities: Capabilities = ALL_CAPABILITIES,  # noqa: ARG001 (unused while no capability decides a field)
+    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> Plan:
     """Make the plan of a job.
 
@@ -373,9 +373,18 @@ def resolve(
     _check_plan(plan)
     if _keeps_last_model(spec, plan):
         plan = plan.model_copy(update={"keeps_last_model": True})
+    if _lacks_channels(spec) and not capabilities.is_ruled_out(Capability.NO_CHANNELS):
+        plan = plan.model_copy(update={"lacks_channels": True})
     if plan.model.is_built_in and plan.evaluation.noise is None:
         plan = plan.model_copy(update={"sends_counts_and_sizes": True})
     return plan
+
+
+def _lacks_channels(spec: FederatedJobSpec) -> bool:
+    """Return whether a job leaves its data to a program, and names neither channels nor regions."""
+    if spec.model.script is None or spec.image:  # an own image may be of the last release, which lacks the field
+        return False
+    return spec.data.format == "files" and spec.data.model_fields_set.isdisjoint({"modalities", "regions"})
 
 
 def _keeps_last_model(spec: FederatedJobSpec, plan: Plan) -> bool:

@@ -45,6 +45,8 @@ class Capability(Enum):
     # An older site would empty a program's validation, and find a built-in job outside its approved study.
     FITTED_SPLITS = Requirement(Release(0, 14), "a fitted split without model.auto")
     LABEL_CHECK_OF_SILENT_SITES = Requirement(Release(0, 14), "sites that check its labels", "data.checkLabelsAt")
+    NUMBERING_CLASH = Requirement(Release(0, 14), "numbers that clash", "numberingClash", is_in_jobs=False)
+    NO_CHANNELS = Requirement(Release(0, 14), "no channels or labels", "lacksChannels", is_in_jobs=False)
 
 
 @dataclass(frozen=True, slots=True)

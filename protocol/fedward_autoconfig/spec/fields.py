@@ -47,6 +47,7 @@ _ONLY_IN_JOBS = (
     "model.auto.patients",
     "model.auto.scanSize",
     "model.auto.scanSpacing",
+    "model.convertsNumbers",
     "rounds.deadline",
     "rounds.grace",
     "rounds.minSites",

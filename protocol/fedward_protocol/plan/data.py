@@ -86,7 +86,12 @@ class Data(Frozen):
     ] = "auto"
     modalities: Annotated[
         tuple[Annotated[str, Field(max_length=32)], ...],
-        Field(min_length=1, max_length=16, description="Which volumes a case must have, in channel order"),
+        Field(
+            min_length=1,
+            max_length=16,
+            description="Which volumes a case must have, in channel order. If left out, those of the sites' data. The "
+            "default applies to BraTS, and if a site shares no statistics",
+        ),
         AppliesTo(bundles=False),
     ] = ("t1c", "t1n", "t2w", "t2f")
     regions: (
@@ -99,7 +104,7 @@ class Data(Frozen):
                 min_length=1,
                 max_length=MOST_REGIONS,
                 description="What to segment: each region by the names of its labels in dataset.json; "
-                "BraTS' wt, tc and et where left out",
+                "if left out, one for each label of the sites' data, or wt, tc and et for BraTS",
             ),
             AppliesTo(SEGMENTATION, bundles=False),
         ]

@@ -86,6 +86,10 @@ class Plan(Frozen):
 
     The review of a plan without it has listed neither, so its approval covers neither.
     """
+    numbering_clash: str = Field("", exclude_if=lambda value: not value)
+    """Why a program may submit nothing unless it calls `federation.cases()`: a number has two meanings at the sites."""
+    lacks_channels: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether only the program knows its data, so that `data.modalities` and the regions stand for nothing."""
     _stored: bytes | None = PrivateAttr(None)
 
     @model_validator(mode="after")
@@ -120,6 +124,11 @@ class Plan(Frozen):
     def counted_cases(self, samples: int) -> int:
         """Return how many of a site's training cases count for its weight."""
         return min(samples, self.weight_cap or samples)
+
+    @property
+    def has_patient_privacy(self) -> bool:
+        """Whether the training or the scores have differential privacy for each patient."""
+        return has_patient_privacy(self.training, self.evaluation)
 
     @property
     def only_tests(self) -> bool:
@@ -249,6 +258,11 @@ class Plan(Frozen):
     def __eq__(self, other: object) -> bool:
         """Compare the settings, however they were stored."""
         return isinstance(other, Plan) and self.__dict__ == other.__dict__
+
+
+def has_patient_privacy(training: Training, evaluation: Evaluation) -> bool:
+    """Return whether a job declares differential privacy for each patient, of its training or its scores."""
+    return training.differential_privacy is not None or evaluation.noise is not None
 
 
 def explain_unreadable(error: ValidationError) -> str:

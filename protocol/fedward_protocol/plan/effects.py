@@ -89,6 +89,8 @@ EFFECTS: Mapping[str, Effect] = {
     "seed": Effect(Disclosure.NONE, SplitEffect.TEST, method=False),
     "activeDeadlineS": _TRAINING,
     "keepsLastModel": _TRAINING,
+    "numberingClash": _OF_THE_RUN,
+    "lacksChannels": _OF_THE_RUN,
     "sendsCountsAndSizes": Effect(Disclosure.IF_ON, method=False),
     # A continued job keeps the split of its ancestors.
     "ancestors": Effect(Disclosure.ANY, SplitEffect.CASES, method=False),

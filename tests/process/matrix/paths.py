@@ -88,7 +88,6 @@ def program_without_labels(root, _):
 
 
 def _program_cases(root, **data):
-    # Its code shows that it reports no ε. A private job would divide near-duplicates by their names.
     fields = {"code": {"train.py": "task.submit(model, 1)"}, **data}
     splits = [federation_at(root, **fields, **_drawn(seed)).cases() for seed in SEEDS]
     return Outcome([{case.name: part for part in USED_SPLITS for case in getattr(each, part)} for each in splits])

@@ -55,7 +55,7 @@ def test_pictures_without_masks_give_the_classes_of_their_target(folder):
 def test_a_folder_that_does_not_show_what_to_learn_is_named(folder, columns):
     if columns:
         write_pictures(folder, columns=columns)
-    with pytest.warns(UserWarning, match="BraTS.*FEDWARD_RUN"):
-        assert len(fedward.job().channels) == 4
+    with pytest.raises(RefusedError, match="FEDWARD_RUN"):
+        len(fedward.job().channels)
     with pytest.raises(RefusedError, match="FEDWARD_RUN"):
         cases()

@@ -250,6 +250,10 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 256
+                  convertsNumbers:
+                    type: boolean
+                    description: The script or bundle reads the files itself, and converts each site's numbers of labels,
+                      classes and channels. Without it, such code stops where the sites' numbers clash
                 x-kubernetes-validations:
                 - rule: has(self.auto) || [has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)
                   message: needs exactly one of "network", "bundle" and "script", or "auto"
@@ -280,8 +284,9 @@ spec:
                     - unlabelled
                   modalities:
                     type: array
-                    description: 'Which volumes a case must have, in channel order. Your own MONAI bundle ignores it. Default:
-                      ["t1c", "t1n", "t2w", "t2f"]'
+                    description: 'Which volumes a case must have, in channel order. If left out, those of the sites'' data.
+                      The default applies to BraTS, and if a site shares no statistics. Your own MONAI bundle ignores it.
+                      Default: ["t1c", "t1n", "t2w", "t2f"]'
                     minItems: 1
                     maxItems: 16
                     items:
@@ -289,8 +294,9 @@ spec:
                       maxLength: 32
                   regions:
                     type: object
-                    description: 'What to segment: each region by the names of its labels in dataset.json; BraTS'' wt, tc
-                      and et where left out. Task: segmentation. Your own MONAI bundle ignores it'
+                    description: 'What to segment: each region by the names of its labels in dataset.json; if left out, one
+                      for each label of the sites'' data, or wt, tc and et for BraTS. Task: segmentation. Your own MONAI bundle
+                      ignores it'
                     minProperties: 1
                     maxProperties: 512
                     x-kubernetes-preserve-unknown-fields: true
@@ -1927,19 +1933,21 @@ spec:
             == oldSelf.spec.model.script)) && (has(self.spec.model.initial) == has(oldSelf.spec.model.initial) && (!has(self.spec.model.initial)
             || self.spec.model.initial == oldSelf.spec.model.initial)) && (has(self.spec.model.local) == has(oldSelf.spec.model.local)
             && (!has(self.spec.model.local) || self.spec.model.local == oldSelf.spec.model.local)) && (has(self.spec.model.trainable)
-            == has(oldSelf.spec.model.trainable) && (!has(self.spec.model.trainable) || self.spec.model.trainable == oldSelf.spec.model.trainable))))
-            && (has(self.spec.data) == has(oldSelf.spec.data) && (!has(self.spec.data) || (has(self.spec.data.dataset) ==
-            has(oldSelf.spec.data.dataset) && (!has(self.spec.data.dataset) || self.spec.data.dataset == oldSelf.spec.data.dataset))
-            && (has(self.spec.data.format) == has(oldSelf.spec.data.format) ? !has(self.spec.data.format) || self.spec.data.format
-            == oldSelf.spec.data.format : !has(self.spec.model.auto) && (has(self.spec.data.format) ? self.spec.data.format
-            == "auto" : oldSelf.spec.data.format == "auto")) && (has(self.spec.data.modalities) == has(oldSelf.spec.data.modalities)
-            ? !has(self.spec.data.modalities) || self.spec.data.modalities == oldSelf.spec.data.modalities : !has(self.spec.model.auto)
-            && (has(self.spec.data.modalities) ? self.spec.data.modalities == ["t1c", "t1n", "t2w", "t2f"] : oldSelf.spec.data.modalities
-            == ["t1c", "t1n", "t2w", "t2f"])) && (has(self.spec.data.regions) == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions)
-            || self.spec.data.regions == oldSelf.spec.data.regions)) && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern)
-            && (!has(self.spec.data.patientPattern) || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern))
-            && (has(self.spec.data.validationFraction) == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction)
-            || self.spec.data.validationFraction == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
+            == has(oldSelf.spec.model.trainable) && (!has(self.spec.model.trainable) || self.spec.model.trainable == oldSelf.spec.model.trainable))
+            && (has(self.spec.model.convertsNumbers) == has(oldSelf.spec.model.convertsNumbers) && (!has(self.spec.model.convertsNumbers)
+            || self.spec.model.convertsNumbers == oldSelf.spec.model.convertsNumbers)))) && (has(self.spec.data) == has(oldSelf.spec.data)
+            && (!has(self.spec.data) || (has(self.spec.data.dataset) == has(oldSelf.spec.data.dataset) && (!has(self.spec.data.dataset)
+            || self.spec.data.dataset == oldSelf.spec.data.dataset)) && (has(self.spec.data.format) == has(oldSelf.spec.data.format)
+            ? !has(self.spec.data.format) || self.spec.data.format == oldSelf.spec.data.format : !has(self.spec.model.auto)
+            && (has(self.spec.data.format) ? self.spec.data.format == "auto" : oldSelf.spec.data.format == "auto")) && (has(self.spec.data.modalities)
+            == has(oldSelf.spec.data.modalities) ? !has(self.spec.data.modalities) || self.spec.data.modalities == oldSelf.spec.data.modalities
+            : !has(self.spec.model.auto) && (has(self.spec.data.modalities) ? self.spec.data.modalities == ["t1c", "t1n",
+            "t2w", "t2f"] : oldSelf.spec.data.modalities == ["t1c", "t1n", "t2w", "t2f"])) && (has(self.spec.data.regions)
+            == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions) || self.spec.data.regions == oldSelf.spec.data.regions))
+            && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern) && (!has(self.spec.data.patientPattern)
+            || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern)) && (has(self.spec.data.validationFraction)
+            == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction) || self.spec.data.validationFraction
+            == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
             ? self.spec.data.validationFraction == 0.2 : oldSelf.spec.data.validationFraction == 0.2)) && (has(self.spec.data.testFraction)
             == has(oldSelf.spec.data.testFraction) && (!has(self.spec.data.testFraction) || self.spec.data.testFraction ==
             oldSelf.spec.data.testFraction)) && (has(self.spec.data.fold) == has(oldSelf.spec.data.fold) && (!has(self.spec.data.fold)

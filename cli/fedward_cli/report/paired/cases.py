@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from fedward_cli.folders.program_calls import cohort_covers_labels
 from fedward_cli.folders.run_cohorts import key_file, members_by_name
 from fedward_cli.folders.run_data import UsedData, used_datasets
-from fedward_cli.jobs.program_files import cohort_covers_labels
 from fedward_cli.records import Split
 from fedward_cli.runs import Run
 from fedward_protocol.datasets.cohort import Member, sealed
@@ -102,7 +102,7 @@ def _of_site(run: Run, site: str, split: Split) -> dict[CaseKey, ScoredCase]:
     data = run.data_folders[site]
     datasets = used_datasets(folder, site, data)
     is_pooled = is_pool(data)
-    covers_labels = cohort_covers_labels(plan)
+    covers_labels = cohort_covers_labels(folder, plan, site)
     members = members_by_name(folder, ((site, name) for name in scores.of_scans.cases))
     key = key_file(folder).read_bytes() if members else b""
     contents = {name: sealed(key, member.case, member.last_content) for (_, name), member in members.items()}

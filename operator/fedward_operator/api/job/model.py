@@ -134,6 +134,12 @@ class ModelSource(Resource):
         exclude_if=is_unset,
         description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
     )
+    converts_numbers: bool | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="The script or bundle reads the files itself, and converts each site's numbers of labels, classes "
+        "and channels. Without it, such code stops where the sites' numbers clash",
+    )
 
     @property
     def config_map(self) -> str | None:

@@ -11,13 +11,14 @@ from tests.unit.imaging.datasets import classified_sites
 from tests.unit.imaging.datasets.sites import declare
 from tests.unit.imaging.survey import sites
 
+from fedward.calls import Call, record_call
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.run_cohorts import key_file
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.loading import changed_job
 from fedward_cli.local.cohorts import ensure_key
-from fedward_cli.local.compare.trainings import Design
+from fedward_cli.local.compare.trainings import Design, run_folder_of
 from fedward_cli.local.compare.variants import ALONE, Variant, choose_variants, parse_variants
 from fedward_cli.local.request import Request
 from fedward_cli.records import CONFIGURATION, write_record
@@ -119,6 +120,11 @@ def test_a_program_that_reads_its_own_files_has_no_baselines(tmp_path, variant, 
     program.parent.mkdir()
     program.write_text("import fedward\nfederation = fedward.connect({})\n")
     job = Request(program, [f"{site}={tmp_path / site}" for site in ("north", "south")]).job()
+    # The federated run has completed without a call of `cases()`.
+    federated = Folder(run_folder_of(tmp_path / "out", "federated", 0, None))
+    record_call(federated.program("north"), Call.CONNECT)
+    federated.plan.write_bytes(job.plan().canonical())
+    federated.model.touch()
     (chosen,) = choose_variants(None, {}, [variant])
     with pytest.raises(InputError, match="--only federated") if is_refused else nullcontext():
         Design(job, tmp_path / "out", job.plan).check(chosen)

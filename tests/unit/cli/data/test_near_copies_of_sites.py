@@ -144,25 +144,13 @@ def test_the_page_shows_held_out_cases_with_a_copy_in_training_first(tmp_path, t
     assert section.index("south/b2") < section.index("north/b0") < section.index("south/b1")
 
 
-@pytest.mark.parametrize(
-    ("ending", "may_be_private"),
-    [
-        ("task.submit(model, 1, loss=dice(epsilon=1e-5))", False),
-        ("task.submit(model, 1, epsilon=3, delta=1e-5)", True),
-        ("task.submit(model, 1, **spent)", True),
-        ("task.submit(model, 0); partial(task.submit, epsilon=3)(model, 1)", True),
-        ("library.train(federation)", True),
-        ("fedward.lightning.fit(federation, trainer, model)", False),
-        ("from fedward.transformers import train; train(federation, trainer)", False),
-        ("import fedward.lightning; task.submit(model, 1, epsilon=3, delta=1e-5)", True),
-    ],
-)
-def test_a_program_that_may_report_an_epsilon_is_split_by_name(tmp_path, ending, may_be_private):
+@pytest.mark.parametrize("settings", [[], ["training.differentialPrivacy.noiseMultiplier=1"]])
+def test_a_program_is_split_by_name_only_if_its_job_is_private(tmp_path, settings):
     program = tmp_path / "train.py"
-    program.write_text(f"import fedward\nfederation = fedward.connect(model)\nfederation.cases()\n{ending}\n")
+    program.write_text("import library\nlibrary.train()\n")
     sites = {"north": write_pictures(tmp_path / "north", twins())}
-    job = load_job(program, ["data.testFraction=0.25", "data.targets=[{name: diagnosis}]"], sites)
-    assert bool(divided(splits_in(job))) == may_be_private
+    job = load_job(program, ["data.testFraction=0.25", "data.targets=[{name: diagnosis}]", *settings], sites)
+    assert bool(divided(splits_in(job))) == bool(settings)
 
 
 LISTS_ITS_CASES = """

@@ -245,7 +245,6 @@ def test_an_empty_spec_is_refused(write):
 @pytest.mark.parametrize(
     ("name", "text", "message"),
     [
-        ("train.py", "import torch", "never calls fedward.connect()"),
         ("train.py", "if:", "train.py: line 1: invalid syntax"),
         ("job.yaml", "", "takes no arguments"),
         ("my train.py", "", "my train.py: rename it"),

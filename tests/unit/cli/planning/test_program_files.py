@@ -59,6 +59,10 @@ def test_what_cannot_travel_is_refused(save, files, pattern, message):
     assert message in save(files, "--include", pattern, code=2)
 
 
+def warnings_in(printed):
+    return [line for line in printed.splitlines() if line.startswith("warning:")]
+
+
 def test_saving_warns_of_packages_downloads_and_files(save):
     code = b"""
 import json, yaml, timm, lightning.fabric, helper
@@ -71,12 +75,12 @@ Sampler(weights=counts)
 open(HERE / "conf" / "a.yaml")
 """
     files = {"train.py": PROGRAM + code, "helper.py": b"from peft import x", "conf/a.yaml": b""}
-    file, packages, download = save(files).splitlines()
+    file, packages, download = warnings_in(save(files))
     assert file.endswith("--include conf/a.yaml")
     assert "lacks lightning, peft;" in packages
     assert download.startswith("warning: timm.create_model() may download")
     assert b"include" not in saved().canonical()
-    (download,) = save(files, "--include=conf", f"--set=image=example.org/own@sha256:{'0' * 64}").splitlines()
+    (download,) = warnings_in(save(files, "--include=conf", f"--set=image=example.org/own@sha256:{'0' * 64}"))
     assert "outside /tmp" in download
     page, _, anchor = download.rpartition(" ")[2].partition("#")
     assert f"## {anchor.replace('-', ' ')}\n" in (ROOT / page).read_text().lower()

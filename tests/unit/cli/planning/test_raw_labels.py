@@ -8,14 +8,16 @@ import pytest
 from PIL import Image
 from tests.process.in_process import fedward
 
-from fedward_cli.errors import InputError
-from fedward_cli.jobs.raw_labels import check_numbering, raw_label_findings
+from fedward_autoconfig.spec.capabilities import Capabilities
+from fedward_cli.jobs.raw_labels import raw_label_findings, with_checked_numbering
 from fedward_cli.local.request import Request
 from fedward_imaging.survey import survey
-from fedward_operator.hub.numbering import Numbering, compare_numberings
+from fedward_operator.hub.numbering import Numbering, clash_for_client, compare_numberings
+from fedward_operator.hub.planning import UnresolvableError
 
 BUNDLE = Path(__file__).parents[4] / "examples/bundle"
 NORTH = {"background": 0, "liver": 1, "spleen": 2}
+CONVERTS = "model.convertsNumbers=true"
 SWAPPED = {"0": "background", "1": "Spleen", "2": "Liver"}
 
 
@@ -36,36 +38,41 @@ def test_a_bundle_does_not_begin_on_contradictory_labels(tmp_path, south):
 @pytest.mark.parametrize(("south", "warnings"), [(NORTH, 0), ({"Leber": 1, "Milz": 2}, 0), ({"liver": 255}, 1)])
 def test_a_bundle_may_begin_if_no_label_takes_the_value_of_another(tmp_path, south, warnings):
     job = Request(BUNDLE, sites(tmp_path, south)).job()
-    check_numbering(job)
+    assert not with_checked_numbering(job).plan().numbering_clash
     assert len(list(raw_label_findings(job))) == warnings
 
 
-OWN_FILES = "data.glob('*')"
+def test_a_bundle_may_declare_that_it_converts_the_numbers(tmp_path):
+    job = Request(BUNDLE, sites(tmp_path, SWAPPED), overrides=[CONVERTS]).job()
+    assert not with_checked_numbering(job).plan().numbering_clash
 
 
-def outcome(root, reading=OWN_FILES):
-    """Return the codes for which a program is refused, and those of which it is only warned."""
-    program = root / "train.py"
-    program.write_text(f"import fedward\nfederation = fedward.connect({{}})\nfederation.{reading}\n")
-    job = Request(program, {name: root / "sites" / name for name in ("north", "south")}).job()
-    try:
-        check_numbering(job)
-    except InputError as error:
-        return re.findall(r"\[(\w+)\]", " ".join(error.messages)), []
-    return [], [each.code for each in raw_label_findings(job)]
+def clashes(root, *overrides, text=""):
+    """Return the codes for which a program's plan stops it, unless it calls `cases()`."""
+    (root / "train.py").write_text(text)
+    job = Request(root / "train.py", {name: root / "sites" / name for name in ("north", "south")}, overrides=overrides)
+    return re.findall(r"\[(\w+)\]", with_checked_numbering(job.job()).plan().numbering_clash)
 
 
-@pytest.mark.parametrize(
-    ("reading", "expected"),
-    [
-        ("cases()", ([], [])),
-        (OWN_FILES, (["LabelValuesDiffer"], [])),
-        ("data / 'dataset.json'", ([], ["LabelValuesDiffer"])),
-    ],
-)
-def test_a_program_stops_on_swapped_labels_unless_it_may_convert_them(tmp_path, reading, expected):
+@pytest.mark.parametrize("text", ["# see dataset.json", "NAMES = ['liver', 'spleen']", "federation.cases()"])
+def test_only_the_job_can_declare_that_a_program_converts_swapped_labels(tmp_path, text):
     sites(tmp_path, SWAPPED)
-    assert outcome(tmp_path, reading) == expected
+    assert clashes(tmp_path, text=text) == ["LabelValuesDiffer"]
+    assert clashes(tmp_path, CONVERTS, text=text) == []
+
+
+def test_the_hub_refuses_a_clash_at_which_a_site_of_the_last_release_would_not_stop(tmp_path):
+    (tmp_path / "train.py").touch()
+    plan = Request(tmp_path / "train.py", sites(tmp_path, SWAPPED)).job().plan()
+    north = Numbering(labels={"liver": frozenset("1"), "spleen": frozenset("2")})
+    south = Numbering(labels={"liver": frozenset("2"), "spleen": frozenset("1")})
+    swapped = list(compare_numberings(plan, {"north": north, "south": south}))
+    mixed = Capabilities.of_sites(["0.13.0", "0.14.0"])
+
+    assert "LabelValuesDiffer" in clash_for_client(plan, swapped, Capabilities.of_sites(["0.14.0"]))
+    assert clash_for_client(plan, compare_numberings(plan, {"north": north, "south": north}), mixed) == ""
+    with pytest.raises(UnresolvableError, match=r"model\.convertsNumbers"):
+        clash_for_client(plan, swapped, mixed)
 
 
 @pytest.mark.parametrize(
@@ -87,8 +94,7 @@ def test_a_program_stops_if_the_sites_declare_other_orders(tmp_path, north, sout
         (tmp_path / "sites" / name).mkdir(parents=True)
         (tmp_path / "sites" / name / "dataset.json").write_text(json.dumps(description))
 
-    assert outcome(tmp_path) == (codes, [])
-    assert outcome(tmp_path, "cases()") == ([], [])
+    assert clashes(tmp_path) == codes
 
 
 @pytest.mark.parametrize(("south", "codes"), [(["round", "tall"], ["ClassOrderDiffers"]), (["flat", "round"], [])])
@@ -99,10 +105,10 @@ def test_a_program_stops_if_a_missing_class_folder_shifts_the_others(tmp_path, s
             for number in range(5):
                 Image.effect_noise((16, 16), 50).save(tmp_path / "sites" / site / name / f"{name}{number}.png")
 
-    assert outcome(tmp_path) == (codes, [])
+    assert clashes(tmp_path) == codes
     folders = {site: tmp_path / "sites" / site for site in ("north", "south")}
     plan = Request(tmp_path / "train.py", folders).job().plan()
     shared = {site: survey(folder, any_task=True).statistics for site, folder in folders.items()}
     at_hub = compare_numberings(plan, {site: Numbering.of_statistics(each) for site, each in shared.items()})
     assert [each.code for each in at_hub if each.severity == "error"] == codes
-    assert outcome(tmp_path, "classes = ['flat', 'round', 'tall']") == ([], [])
+    assert clashes(tmp_path, "data.targets=[{name: class, classes: [flat, round, tall]}]") == codes
