@@ -176,14 +176,31 @@ def first_cells(path: Path) -> list[str]:
         return []
     with path.open("rb") as file:
         head = readable_text(file.read(_HEAD_BYTES))
-    rows = []
-    for line in head.strip().splitlines()[:HEAD_LINES]:
-        cells = re.split(f"[{re.escape(DELIMITERS)}]", line.replace('"', ""))
-        rows.append(list(filter(None, map(_cell, cells))))
+    rows = list(map(_loose_cells, head.strip().splitlines()[:HEAD_LINES]))
     for cells in rows:
         if len(cells) > 1:
             return cells
     return rows[0] if rows else []
+
+
+def all_cells(path: Path) -> set[str] | None:
+    """Return the cells of a table that may be damaged; None if they cannot all be made out."""
+    if why_unopened(path) or path.stat().st_size > MAX_TABLE_BYTES:
+        return None
+    if path.suffix.lower() != ".xlsx":
+        return {cell for line in readable_text(path.read_bytes()).splitlines() for cell in _loose_cells(line)}
+    try:
+        sheets = read_sheets(path)
+    except FormulaError as error:
+        sheets = list(error.sheets.values())
+    except WorkbookError:
+        return None
+    return {_cell(cell) for sheet in sheets for _, cells in sheet for cell in cells if cell}
+
+
+def _loose_cells(line: str) -> list[str]:
+    cells = re.split(f"[{re.escape(DELIMITERS)}]", line.replace('"', ""))
+    return list(filter(None, map(_cell, cells)))
 
 
 def _headings_in(sheets: Iterable[Sheet]) -> list[str]:

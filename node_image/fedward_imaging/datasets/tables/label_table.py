@@ -68,10 +68,11 @@ def read_label_table(file: TableFile, targets: Sequence[str]) -> Table:
 def possible_targets(table: Table) -> list[str]:
     """Return the columns that could be targets: those with few, short values, most of which are repeated."""
     targets: dict[str, str] = {}
+    folds = repeating_fold_column(table.columns, [row.cells for row in table.rows])
     for column, name in enumerate(table.columns):
         if not 0 < len(name) <= LONGEST_NAME:
             continue
-        if columns.is_key(name):
+        if columns.is_key(name) or column == folds:
             continue
         if not _repeats_its_values(table, column):
             continue

@@ -6,15 +6,25 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description, invalid
-from fedward_imaging.datasets.parsing.documents import documents_among
+from fedward_imaging.datasets.parsing.documents import documents_among, folders_towards, lies_near
 from fedward_imaging.datasets.parsing.split_names import folder_split
-from fedward_imaging.datasets.parsing.table import READABLE_ENDINGS, Table, TableError, TableFile, is_named_labels
+from fedward_imaging.datasets.parsing.table import (
+    READABLE_ENDINGS,
+    Table,
+    TableError,
+    TableFile,
+    all_cells,
+    is_named_labels,
+)
 from fedward_imaging.datasets.parsing.words import folders_of, relative_path
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.io.formats import without_ending
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.name_index import CASE, FILE, has_role
 from fedward_protocol.reasons import Reason, RefusedError
@@ -70,13 +80,28 @@ def find_tables(
         try:
             tables.append(table_in(snapshot, path, names))
         except TableError as error:
-            if not set(map(class_name, names)).isdisjoint(map(class_name, error.columns)):
-                raise
-            if any(has_role(name, role) for name in error.columns for role in (FILE, CASE)):
+            is_wanted = not set(map(class_name, names)).isdisjoint(map(class_name, error.columns))
+            has_scan_column = any(has_role(name, role) for name in error.columns for role in (FILE, CASE))
+            if (is_wanted or has_scan_column) and may_be_about_scans(snapshot, path):
+                if is_wanted:
+                    raise
                 faults.append(error)
         except RefusedError:
             continue  # nothing shows that it has labels
     return Candidates(tuple(tables), are_chosen=False, faults=tuple(faults))
+
+
+def may_be_about_scans(snapshot: Snapshot, path: Path) -> bool:
+    """Return whether a table that cannot be parsed lies near the way to the scans, or may name one of them."""
+    if lies_near(path, folders_towards(snapshot.root, snapshot.images)):
+        return True
+    cells = all_cells(path)
+    if cells is None:
+        return True
+    # The cases are not known yet, so each image stands for one.
+    scans = [Case(without_ending(image.name), {"": Volume(image)}, None) for image in snapshot.images]
+    index = RowIndex(snapshot.root, scans)
+    return any(index.find(cell, is_loose=True) for cell in cells)
 
 
 def readable_tables(snapshot: Snapshot) -> list[Path]:

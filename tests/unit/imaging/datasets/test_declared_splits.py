@@ -402,6 +402,7 @@ def test_folds_decide_once_one_is_chosen(root, files):
 def test_folds_that_take_turns_in_the_test_hold_out_nobody_until_one_is_chosen(tmp_path, files):
     put(lay_out(tmp_path, "images/c{n}.png", ""), column("grade", "a", "b", "a", file="labels.csv"))
     assert read(tmp_path, files, {"grade": ()}) == (DRAWN, 1)
+    assert read(tmp_path, {}) == (DRAWN, 1)
     assert read(tmp_path, {"dataset.json": {"validationFold": 1}}, {"grade": ()}) == ("....XXXX....", 0)
 
 

@@ -9,6 +9,7 @@ from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.writing import WorkbookError, read_sheets
+from fedward_imaging.survey import survey
 from fedward_protocol.parsing.text import EncodingError, decode_text, readable_text
 from fedward_protocol.reasons import RefusedError
 
@@ -115,7 +116,9 @@ def test_files_about_something_else_stop_nothing(root):
     workbook(root / "other/study/clinic.xlsx", [["image", "patient"], ["volume_0101", "=1"]])
     (root / "other/study/clinic.csv").write_bytes(mixed("image,patient\nvolume_0101,Müller", "volume_0102,Weiß"))
     (root / "README.txt").write_bytes(mixed("Trained by Müller,", "tested by Weiß."))
-    assert len(cases(root)) == len(NAMES)
+    found = survey(root)
+    assert len(found.cases_used) == len(NAMES)
+    assert "PatientUnknown" not in [each.code for each in found.notices]
 
 
 def with_stored_value(path, cell, *, is_calculated):
