@@ -26,28 +26,25 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.case_table import CaseTable
-from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Volume
+from fedward_imaging.datasets.cases import PAIRS_FORMAT
 from fedward_imaging.datasets.declarations.file_names import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.description import DESCRIPTION, Description, meant_key, own_keys, read_description
-from fedward_imaging.datasets.parsing.documents import (
-    READABLE_ENDINGS,
-    documents_among,
-    folders_towards,
-    format_of,
-    lies_near,
-    title_of,
-)
+from fedward_imaging.datasets.parsing.documents import READABLE_ENDINGS, documents_among, format_of, title_of
 from fedward_imaging.datasets.parsing.split_names import is_plain, mentions_split, split_of
 from fedward_imaging.datasets.parsing.table import TableError, TableFile, first_cells, is_table
 from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.refusals import ExplainedError
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.lists.contents import UnreadableError, find_damage, read_document
-from fedward_imaging.datasets.splits.lists.matching import CaseFinder
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.table_search import declared_name, declared_tables, named_tables, table_in
+from fedward_imaging.datasets.tables.table_search import (
+    declared_name,
+    declared_tables,
+    may_be_about_scans,
+    named_tables,
+    table_in,
+)
 from fedward_imaging.io.formats import ending_of, without_ending
-from fedward_protocol.datasets.consent_columns import dissent_in
 from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.unopened import RESTORE, why_unopened
 from fedward_protocol.findings import Code, SiteFinding
@@ -358,22 +355,9 @@ def _check_cells(snapshot: Snapshot, path: Path) -> None:
         snapshot.read(TableFile, path)
     except TableError as error:
         with suppress(UnreadableError):  # other damage has rules of its own
-            document = read_document(path)
-            if not document.flaw:
-                return
-            if any(dissent_in(list(enumerate(block.rows, 1))) for block in document.blocks):
+            is_declaration = not _has_other_purpose(path, error.columns)
+            if is_declaration and read_document(path).flaw and may_be_about_scans(snapshot, path):
                 raise
-            cells = {cell for block in document.blocks for row in block.rows for cell in row}
-            if not _has_other_purpose(path, error.columns) and _may_be_about_scans(snapshot, path, cells):
-                raise
-
-
-def _may_be_about_scans(snapshot: Snapshot, path: Path, cells: Collection[str]) -> bool:
-    if lies_near(path, folders_towards(snapshot.root, snapshot.images)):
-        return True
-    # The cases are not known yet, so each image stands for one.
-    scans = [Case(without_ending(image.name), {"": Volume(image)}, None) for image in snapshot.images]
-    return any(map(CaseFinder(snapshot.root, scans, snapshot.files).find, cells))
 
 
 def _lists_among(root: Path, files: Sequence[Path]) -> list[Path]:

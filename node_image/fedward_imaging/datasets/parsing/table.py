@@ -207,8 +207,9 @@ def _headings_in(sheets: Iterable[Sheet]) -> list[str]:
     """Return the cells of each sheet's widest row near its top, which is likely its header."""
     headings: list[str] = []
     for sheet in sheets:
-        rows = (list(filter(None, map(_cell, cells))) for _, cells in sheet[:HEAD_LINES])
-        headings += max(rows, key=len, default=[])
+        rows = [list(filter(None, map(_cell, cells))) for _, cells in sheet[:HEAD_LINES]]
+        widest: list[str] = max(rows, key=len, default=[])
+        headings += widest
     return headings
 
 

@@ -8,9 +8,9 @@ from tests.unit.imaging.datasets.paired_files import NUMBERS, lay_out
 
 from fedward_imaging.datasets import Selection, explain
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.writing import WorkbookError, read_sheets
 from fedward_imaging.survey import survey
 from fedward_protocol.parsing.text import EncodingError, decode_text, readable_text
+from fedward_protocol.parsing.workbooks import WorkbookError, read_sheets
 from fedward_protocol.reasons import RefusedError
 
 NAMES = [f"c{number}" for number in NUMBERS]

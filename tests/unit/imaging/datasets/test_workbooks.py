@@ -5,7 +5,7 @@ import zipfile
 import openpyxl
 import pytest
 
-from fedward_imaging.datasets.writing import WorkbookError, read_sheets
+from fedward_protocol.parsing.workbooks import WorkbookError, read_sheets
 
 
 def test_formatted_empty_cells_do_not_widen_a_sheet(tmp_path):
