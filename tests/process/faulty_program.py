@@ -5,15 +5,9 @@ import time
 import toy_program
 
 import fedward
+from fedward import exchange
 
-FAULTS = {2: "no samples", 3: "no answer"}
-
-
-class SentAsZero(int):
-    """A number that passes the checks of `submit`, so that the hub has to refuse it."""
-
-    def __int__(self) -> int:
-        return 0
+FAULTS = {2: "not finite", 3: "no answer"}
 
 
 def work(model: toy_program.Model, site: str, task: fedward.Task) -> int:
@@ -25,8 +19,9 @@ def work(model: toy_program.Model, site: str, task: fedward.Task) -> int:
         time.sleep(0.01)
     samples = toy_program.work(model, site, task)
     match FAULTS.get(task.round) if site == "north" else None:
-        case "no samples":
-            return SentAsZero(samples)
+        case "not finite":
+            exchange._check_finite = lambda _: None  # so that the hub has to refuse the update
+            model["b"][0] = float("nan")
         case "no answer":
             while not task.stopped:
                 time.sleep(0.01)

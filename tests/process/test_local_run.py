@@ -258,7 +258,7 @@ def test_a_site_that_submits_faulty_updates_is_refused_and_the_rounds_continue_w
     counted = {(each.round, each.site) for each in read_rounds(tmp_path / "out") if each.samples}
     assert {site for number, site in counted if number in (2, 3)} == {"east", "south"}
     assert {site.name: site.refusals for site in result.sites} == {"east": 0, "north": 1, "south": 0}
-    assert "BadSampleCount" in (tmp_path / "out" / "logs" / "aggregator.log").read_text()
+    assert "NotFinite" in (tmp_path / "out" / "logs" / "aggregator.log").read_text()
 
 
 def test_a_finished_job_is_continued(ran: tuple[Path, Result], continued: Path) -> None:
