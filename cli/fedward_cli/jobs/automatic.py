@@ -149,7 +149,7 @@ def _with_counted_patients(job: JobFile, say: Callable[[str], None]) -> JobFile:
     if max(job.min_cases.values(), default=0) <= 1:
         return job
     with suppress(InputError, ModuleNotFoundError):  # such a job can be planned without data and their readers
-        return replace(job, site_data=survey_sites(job, say))
+        return replace(job, site_data=survey_sites(replace(job, job=job.fitted_job), say))
     return job
 
 

@@ -83,6 +83,14 @@ def test_a_saved_job_is_planned_for_the_default_min_cases_but_a_run_on_folders_i
     assert not configure_job(job, print).plan().data.fits_split
 
 
+def test_a_job_with_explicit_settings_is_counted_with_its_fitted_split(root):
+    explicit = configure_job(job_at(root, ["north", "west"], "data.fitSplit=false"), print)
+    spec = explicit.set_fields
+    del spec["data"]["fitSplit"]
+    job = configure_job(job_at(root, ["north", "west"]).with_spec(spec), print)
+    assert job.check_local().site_sizes()["west"].counted.training == PATIENTS["west"]
+
+
 def program_at(root, *overrides):
     (root / "train.py").write_text("import fedward\nfedward.connect({})")
     job = Request(root / "train.py", [f"north={root / 'north'}"], rounds=1, overrides=overrides).job()
