@@ -161,8 +161,8 @@ def test_simulated_sites_are_not_used_again_once_a_workbook_denies_consent(tmp_p
     book.active["C4"] = "no"
     book.save(tmp_path / "all/labels.xlsx")
 
-    assert "have changed since it was copied" in fedward(*command, code=2)
-    assert "have changed since" in fedward("compare", tmp_path / "out/sites", "--out", tmp_path / "other", code=2)
+    assert "labels.xlsx records consent in column 3" in fedward(*command, code=2)
+    assert "records consent" in fedward("compare", tmp_path / "out/sites", "--out", tmp_path / "other", code=2)
 
 
 def test_deleted_sites_are_copied_again_although_their_folder_is_left(tmp_path):
