@@ -102,11 +102,11 @@ def configure_job(
         if out and has_begun(out) and read_configuration(out) is None:
             return job  # its plan has the channels and labels
         return _configured_program(job, given, say) if job.script else _configured_network(job, given, say)
+    has_effort = job.job.spec.model.auto.effort is not None
     found = _survey_usable_sites(job, say)
     shared, silent = as_shared(job, found)
     if not silent:  # a silent site may have further findings
         job = _with_findings_as_targets(job, found, say)
-    has_effort = job.job.spec.model.auto.effort is not None
     nsites = len(job.data_folders())
     cards = machine.with_room(machine.gpus(), nsites) if runs_here else []
     limited = _within_gpu_memory(job.job, cards, nsites, in_turns=_can_take_turns(job))
@@ -224,9 +224,10 @@ def _configured_network(job: JobFile, given: dict[str, Any], say: Callable[[str]
     except (InputError, ModuleNotFoundError):  # such a job can be planned without data and their readers
         return job
     job = replace(job, site_data=found)
-    statistics = {site: found.statistics[site] for site in training_sites(found.statistics, job.job.spec.evaluation)}
+    shared, silent = as_shared(job, found)
+    statistics = {site: shared.statistics[site] for site in training_sites(shared.statistics, job.job.spec.evaluation)}
     try:
-        explicit, chosen = with_data_of_sites(job.job, statistics)
+        explicit, chosen = with_data_of_sites(job.job, statistics, silent)
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     if not chosen:

@@ -64,6 +64,13 @@ def test_a_shared_count_shapes_the_plan(root):
     assert plan_of(root, east="counts") == plan_of(root, "model.auto.patients={east: 60}") != plan_of(root)
 
 
+def test_a_job_without_model_auto_takes_no_labels_from_a_silent_site(root):
+    explicit = ("model={network: {}}", "rounds.count=1")
+    assert set(plan_of(root, *explicit, east="statistics").data.regions) == set(LABELS)
+    with pytest.raises(InputError, match=r"data\.regions"):
+        plan_of(root, *explicit)
+
+
 def test_a_site_that_shares_no_name_must_be_described_as_for_a_hub(root):
     with pytest.raises(InputError, match=r"model\.auto\.patients"):
         plan_of(root, east="none")
