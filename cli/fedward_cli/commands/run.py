@@ -221,7 +221,7 @@ def plan(
             warn(f"note: {line}")
     for line in caveats(job):
         warn(line)
-    for line in forecast(given, job.plan()) if job.has_own_folders and not job.needs_hub else ():
+    for line in forecast(given, job) if job.has_own_folders and not job.needs_hub else ():
         warn(line)
 
 

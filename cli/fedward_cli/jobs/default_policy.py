@@ -29,15 +29,18 @@ def with_default_policy(job: JobFile) -> JobFile:
     return replace(job, policies=policies, has_own_folders=False)
 
 
-def forecast(given: JobFile, local: Plan) -> Iterator[str]:
-    """Yield the lines on how a job would differ at hospitals from its `local` plan. `given` is not configured yet."""
+def forecast(given: JobFile, local: JobFile) -> Iterator[str]:
+    """Yield the lines on how a job would differ at hospitals from `local`, which is `given` as configured here."""
     try:
         job = configure_job(with_default_policy(given), lambda _: None)
         plan = job.plan()
+        causes = () if local.unknown_data else job.unknown_data
     except InputError as error:
-        yield from (f"warning: {UNDER_DEFAULT}, {message}" for message in error.messages)
+        causes = tuple(error.messages)
+    if causes:
+        yield from (f"warning: {UNDER_DEFAULT}, {cause}" for cause in causes)
         return
-    yield describe_changes(local, plan)
+    yield describe_changes(local.plan(), plan)
     yield from (f"warning: {UNDER_DEFAULT}: {each}" for each in Outlook(plan, job.site_sizes()).warnings())
     if given.job.spec.model.auto:
         yield "note: a hub plans only from the hospitals that set share: statistics, which is not the default"

@@ -6,6 +6,7 @@ import json
 import shlex
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from fedward_autoconfig.classification.targets import is_only_alphabetical
@@ -35,19 +36,30 @@ def configure_for_hub(job: JobFile, say: Callable[[str], None]) -> JobFile:
     Raises:
         InputError: a site has no usable data, or the sites do not fit each other or the job.
     """
+    local = configure_job(job, say, runs_here=False)
     try:
-        configured = configure_job(with_default_policy(job), say, runs_here=False)
+        configured = configure_job(with_default_policy(_with_targets_of(job, local)), lambda _: None, runs_here=False)
         causes = configured.unknown_data
     except InputError as error:
         causes = tuple(error.messages)
     if causes:
-        configured = configure_job(job, say, runs_here=False)
-        for cause in () if configured.unknown_data else causes:
+        for cause in () if local.unknown_data else causes:
             say(f"warning: {UNDER_DEFAULT}, {cause}")
-        return configured
+        return local
     with suppress(InputError):  # saving reports what is wrong with the job
-        say(describe_changes(configure_job(job, lambda _: None, runs_here=False).plan(), configured.plan()))
+        say(describe_changes(local.plan(), configured.plan()))
     return configured
+
+
+def _with_targets_of(job: JobFile, local: JobFile) -> JobFile:
+    """List the classes that were found in the folders, because a hospital would not name its rare ones."""
+    targets = given_fields(local.job.spec)["data"].get("targets")
+    if local.configuration is None or not targets:
+        return job
+    spec = given_fields(job.job.spec)
+    listing = job.with_spec(spec | {"data": spec["data"] | {"targets": targets}})
+    copied = listing.ordered_targets - local.ordered_targets
+    return replace(listing, unordered_targets=job.unordered_targets | copied)
 
 
 def check_no_policy_is_lost(file: Path) -> None:
