@@ -115,10 +115,10 @@ def test_making_up_a_test_keeps_the_warnings_about_the_data_that_have_trained_th
     assert list(stored.classes) == ["south"]
 
 
-@pytest.mark.parametrize(("rounds", "effort", "warns"), [(2, "quick", True), (3, "quick", False), (2, "full", False)])
-def test_a_warning_says_when_few_rounds_change_a_classifiers_method(tmp_path, rounds, effort, warns):
+@pytest.mark.parametrize(("rounds", "effort", "warns"), [(2, "quick", True), (60, "quick", False), (2, "full", False)])
+def test_a_warning_says_when_a_linear_head_gets_more_rounds(tmp_path, rounds, effort, warns):
     job = classifier(tmp_path, f"rounds.count={rounds}", f"model.auto.effort={effort}")
-    assert any("is fine-tuned" in str(each) for each in job.cautions()) == warns
+    assert any("60 short rounds" in str(each) for each in job.cautions()) == warns
 
 
 def test_withheld_scores_are_predicted_only_before_the_run(tmp_path):
