@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import os
-import re
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -19,7 +18,8 @@ SHARED = "files-shared"
 """The name of a file in the state folder, which lists what the program has changed in a folder that sites share."""
 IN_USERS_FOLDER = "in-users-folder"
 """The name of an empty file in the state folder, which shows that the program could read the user's other files."""
-_LISTS_A_FOLDER = re.compile(r"\b(getcwd|cwd|listdir|Path)\(\)")
+_LISTS_A_FOLDER = ("getcwd", "cwd", "listdir", "Path")
+"""The functions that stand for the working folder if they get no argument."""
 _TEXT_METHODS = frozenset(
     {
         "count",
@@ -69,7 +69,7 @@ def enter(program: Path, job: Job) -> None:
     sources = list(script.get("files", {}).values())
     names = _names_in(sources or [program.read_text(errors="replace")], script.get("args", ()))
     # The root, where a container starts by default, has none of the program's files.
-    may_read = start != Path("/") and (not sources or _may_read(start, sources, names))
+    may_read = start != Path("/") and (not sources or any(os.path.lexists(start / name) for name in names))
     if may_read:
         (job.state / IN_USERS_FOLDER).touch()
     # Links cannot stand in for the folder above.
@@ -116,10 +116,6 @@ def _changed_at(path: Path) -> int:
     return 0
 
 
-def _may_read(folder: Path, sources: Iterable[str], names: Iterable[str]) -> bool:
-    return any(map(_LISTS_A_FOLDER.search, sources)) or any(os.path.lexists(folder / name) for name in names)
-
-
 def _names_in(sources: Iterable[str], arguments: Iterable[str]) -> set[str]:
     """Return the file and folder names that a program may use: the first path component of each string and argument."""
     texts = {each.rpartition("=")[2] for each in arguments}.union(*map(_strings_in, sources))
@@ -127,7 +123,7 @@ def _names_in(sources: Iterable[str], arguments: Iterable[str]) -> set[str]:
 
 
 def _strings_in(source: str) -> Iterator[str]:
-    """Yield the string literals in a module's source code that could be paths.
+    """Yield the string literals in a module's source code that could be paths, and "." for the working folder.
 
     Literals that only serve to process text are skipped, such as the dots in `name.split(".")` and
     `f"{name}.{ending}"`.
@@ -136,6 +132,8 @@ def _strings_in(source: str) -> Iterator[str]:
         no_paths: set[ast.AST] = set()
         for node in ast.walk(ast.parse(source.removeprefix("\ufeff"))):
             match node:
+                case ast.Call(func=ast.Attribute(attr=name) | ast.Name(id=name), args=[]) if name in _LISTS_A_FOLDER:
+                    yield "."
                 case ast.Call(func=ast.Attribute(attr=method), args=arguments) if method in _TEXT_METHODS:
                     no_paths.update(arguments)
                 case ast.Call(func=ast.Attribute(attr="join", value=separator)):

@@ -404,6 +404,7 @@ def test_sites_write_into_their_own_folders_and_the_run_names_a_module_that_is_l
     (tmp_path / "code").mkdir()
     (tmp_path / "helpers.py").touch()
     text = SMALL.format(work="model['w'] += 1; print(federation.site.split('.')[0], file=open('last.pt', 'w'))")
+    text += "# A comment such as Path() chooses no folder.\n"
     (tmp_path / "code/train.py").write_text(text.replace("task.load(model)", "task.load(model); import helpers"))
     monkeypatch.chdir(tmp_path)
     settings = ("sites.names=[north,south]", "rounds.count=1", "evaluation.metric=accuracy")
@@ -413,10 +414,11 @@ def test_sites_write_into_their_own_folders_and_the_run_names_a_module_that_is_l
 
 
 @pytest.mark.usefixtures("forked")
-def test_a_program_that_names_a_file_of_the_working_directory_still_finds_it(tmp_path, monkeypatch):
+@pytest.mark.parametrize("statement", ["open('settings.txt')", "import os; os.listdir().index('settings' + '.txt')"])
+def test_a_program_that_names_a_file_of_the_working_directory_still_finds_it(tmp_path, monkeypatch, statement):
     (tmp_path / "settings.txt").touch()
     monkeypatch.chdir(tmp_path)
-    assert first_model(tmp_path, "open('settings.txt')", processes=1)["w"] == 1
+    assert first_model(tmp_path, statement, processes=1)["w"] == 1
 
 
 def test_a_run_warns_if_sites_overwrite_a_file_of_the_working_directory(tmp_path, monkeypatch):

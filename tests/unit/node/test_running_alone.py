@@ -51,6 +51,13 @@ def test_pictures_without_masks_give_the_classes_of_their_target(folder):
     assert fedward.job().classes == {"diagnosis": ("benign", "malignant")}
 
 
+@pytest.mark.parametrize("name", ["channels", "labels"])
+def test_a_job_whose_data_only_its_program_knows_has_no_channels_or_labels(tmp_path, name):
+    plan = {"data": {"dataset": "signals", "format": "files"}, "lacksChannels": True}
+    with pytest.raises(RefusedError, match=r"data\.modalities"):
+        getattr(fedward.Job(plan, "north", (), tmp_path), name)
+
+
 @pytest.mark.parametrize("columns", [None, ["diagnosis", "biopsy"]])
 def test_a_folder_that_does_not_show_what_to_learn_is_named(folder, columns):
     if columns:
