@@ -141,7 +141,7 @@ def test_a_scan_stays_set_aside_although_further_images_change_its_name(tmp_path
     for name in NAMES:
         write(root / f"masks/{name}.png", (noise(name, (24, 32)) > 100).astype("u1"))
         write(root / f"masks_kontrolle/{name}.png")
-    declare(root, setAside=["scan100"])
+    declare(root, setAside=["scan100"], oneCasePerPatient=True)
     names = {case.name for case in all_cases(root)}
     assert "images_scan101" in names
     assert "images_scan100" not in names
