@@ -45,7 +45,7 @@ spec:
   datasets:
     - name: brats
       volume: {hostPath: {path: data/north}}
-  privacy: {exactResults: true, minCases: 0}
+  privacy: {exactResults: true}
 ---
 apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
@@ -56,7 +56,6 @@ spec:
       volume: {hostPath: {path: data/south}}
   privacy:
     exactResults: true
-    minCases: 0
     requiredFilters: [{name: normClip, maxNorm: 5}]
     budget: {epsilon: 8, delta: 1e-6}
   export: {metrics: [casesPerSecond]}

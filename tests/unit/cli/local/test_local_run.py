@@ -91,10 +91,13 @@ def test_job_tokens_carry_the_policy_and_only_the_owner_can_read_keys(folder, do
 
 
 def test_a_begun_run_keeps_its_min_cases_unless_the_policy_states_another(folder, documents, good, write):
-    attempt = begin(folder, documents)
+    lenient = good.replace("exactResults: true}", "exactResults: true, minCases: 0}")
+    lenient = lenient.replace("exactResults: true\n", "exactResults: true\n    minCases: 0\n")
+    begun = load_job(write(lenient))
+    attempt = begin(folder, begun)
     issue_certificates(folder, attempt.plan, NOW)
-    write_job_tokens(folder, documents, attempt, "127.0.0.1:4711", NOW)
-    text = good.replace("  privacy: {exactResults: true, minCases: 0}\n", "").replace("minCases: 0", "minCases: 5")
+    write_job_tokens(folder, begun, attempt, "127.0.0.1:4711", NOW)
+    text = lenient.replace("  privacy: {exactResults: true, minCases: 0}\n", "").replace("minCases: 0", "minCases: 5")
     job = load_job(write(text))
     assert job.min_cases == {"north": 5, "south": 5}
 

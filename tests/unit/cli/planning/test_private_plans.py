@@ -46,7 +46,7 @@ def box(start, stop):
     return mask
 
 
-def write_nnunet(folder, cases=4, **declared):
+def write_nnunet(folder, cases=6, **declared):
     for number in range(cases):
         save(folder / f"imagesTr/c{number}_0000.nii", scan(number))
         save(folder / f"labelsTr/c{number}.nii", box(10, 30 + number))
@@ -57,7 +57,7 @@ def write_nnunet(folder, cases=4, **declared):
 
 def configured(folder, training=PRIVATE, privacy=None, **data):
     spec = {"model": {"auto": {"effort": "quick"}}, "data": {"dataset": "data", **data}, "training": training}
-    privacy = {"exactResults": True, "minCases": 0} | (privacy or {})
+    privacy = {"exactResults": True} | (privacy or {})
     dataset = {"name": "data", "volume": {"hostPath": {"path": str(folder)}}, "share": "statistics"}
     policy = {"privacy": privacy, "datasets": [dataset]}
     documents = [
@@ -71,7 +71,7 @@ def configured(folder, training=PRIVATE, privacy=None, **data):
 @pytest.mark.parametrize("training", [PRIVATE, {"differentialPrivacy": {"noiseMultiplier": 2}}, {}])
 def test_one_patients_masks_change_only_a_plan_without_privacy(tmp_path, training):
     folder = tmp_path / "north"
-    for number in range(2):
+    for number in range(5):
         save(folder / f"p{number}/mri.nii", scan(number))
         save(folder / f"p{number}/segmentations/liver.nii", box(10, 11))
         save(folder / f"p{number}/segmentations/spleen.nii", box(40, 41))
@@ -85,7 +85,7 @@ def test_one_patients_masks_change_only_a_plan_without_privacy(tmp_path, trainin
 
 
 def test_as_many_training_patients_get_the_same_rate_whether_the_others_validate_or_test(tmp_path):
-    folder = write_nnunet(tmp_path / "north", cases=10)
+    folder = write_nnunet(tmp_path / "north", cases=25)
     splits = [{"validationFraction": 0.4}, {"validationFraction": 0.2, "testFraction": 0.2}]
     without_test, with_test = (configured(folder, **each).plan() for each in splits)
     assert with_test.model.is_probe
@@ -93,7 +93,7 @@ def test_as_many_training_patients_get_the_same_rate_whether_the_others_validate
 
 
 def test_as_many_training_cases_get_as_many_steps_whether_the_others_validate_or_test(tmp_path):
-    folder = write_nnunet(tmp_path / "north", cases=10)
+    folder = write_nnunet(tmp_path / "north", cases=25)
     splits = [{"validationFraction": 0.6}, {"validationFraction": 0.2, "testFraction": 0.4}]
     without_test, with_test = (configured(folder, {"batchSize": 1}, **each).plan() for each in splits)
     assert (with_test.training, with_test.rounds.count) == (without_test.training, without_test.rounds.count)
@@ -154,12 +154,12 @@ def test_a_completed_job_without_scores_says_once_that_it_cannot_judge_its_model
 
 def test_a_table_with_one_scan_for_each_patient_declares_them_and_keeps_the_split(tmp_path):
     before = survey(write_nnunet(tmp_path))
-    (tmp_path / "labels.csv").write_text("case,patient\n" + "".join(f"c{n},P{9 - n}\n" for n in range(4)))
+    (tmp_path / "labels.csv").write_text("case,patient\n" + "".join(f"c{n},P{9 - n}\n" for n in range(6)))
     after = survey(tmp_path)
 
     assert after.cases_used == before.cases_used
     reports = [
-        Report(each.inspection, patients=4, declares_patients=each.declares_patients) for each in (before, after)
+        Report(each.inspection, patients=6, declares_patients=each.declares_patients) for each in (before, after)
     ]
     assert [Report.read("".join(each.parts())).declares_patients for each in reports] == [False, True]
 

@@ -105,7 +105,7 @@ def test_a_rule_of_an_unknown_policy_is_not_shown_as_absent(denial):
     def sheet(reviewed):
         return " ".join(as_text(review(as_study(reviewed))).lower().split())
 
-    known = job(private(1))
+    known = job(private(1), minCases=0)
     assert denial in sheet(known)
     assert denial not in sheet(replace(known, policy=None))
 

@@ -105,8 +105,8 @@ def bare_policy(**changes):
 
 
 def policy(*, privacy=None, **changes):
-    """Return a policy that admits a job at once, and lets all its figures leave, except for the `changes`."""
-    privacy = {"exactResults": True, "minCases": 0} | (privacy or {})
+    """Return a policy that admits a job at once, with exact results and the defaults, except for the `changes`."""
+    privacy = {"exactResults": True} | (privacy or {})
     return bare_policy(**{"approval": "automatic", "privacy": privacy} | changes)
 
 

@@ -128,7 +128,7 @@ def test_a_trainer_is_restarted_when_its_resources_change(changes, is_restarted)
 
 
 def test_a_new_field_with_a_default_restarts_no_trainer_and_needs_no_new_approval():
-    privacy = create_model("Newer", __base__=Privacy, added=(bool, False))(min_cases=0)
+    privacy = create_model("Newer", __base__=Privacy, added=(bool, False))()
     newer = create_model("NewerJob", __base__=SiteJobSpec, added=(bool, False)).model_validate(JOB.model_dump())
     rules = POLICY.model_copy(update={"privacy": privacy})
     assert resources.basis_of(newer, rules, ADMITTED) == resources.basis_of(JOB, POLICY, ADMITTED)

@@ -151,7 +151,7 @@ async def test_a_restarted_trainer_keeps_its_priority_unless_the_hospital_lists_
 
 async def test_its_review_promises_no_more_than_its_terms(caches, monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))  # the question about spent budgets must reach no cluster
-    hospital = Hospital(caches, PRIVATE, policy())
+    hospital = Hospital(caches, PRIVATE, policy(privacy={"minCases": 0}))
     await hospital.start_before_0_13(**BUDGET)
     rules = bare_policy(privacy=BUDGET)
     await hospital.verdict(rules)

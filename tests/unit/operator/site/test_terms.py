@@ -88,7 +88,7 @@ def test_counts_follow_the_datasets_own_terms():
 
 
 def test_a_policy_without_approval_or_min_cases_is_risky():
-    assert [reason for reason, _ in risks(policy())] == ["ApprovalNotRequired", "NoMinCases"]
+    assert [reason for reason, _ in risks(policy(privacy={"minCases": 0}))] == ["ApprovalNotRequired", "NoMinCases"]
     assert not list(risks(offering({"approval": "manual"}, privacy={"minCases": 5})))
 
 
