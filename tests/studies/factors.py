@@ -14,7 +14,7 @@ FACTORS = {
     "task": ("pictures", "ct", "head", "finetuned", "program", "lightning", "bundle"),
     "findings": ("all", "tenth", "three", "healthy"),
     "hospitals": ("equal", "small", "renumbered"),
-    "protection": ("open", "policy", "secure", "partial", "noise", "private"),
+    "protection": ("policy", "open", "secure", "partial", "noise", "private"),
     "rule": ("fedavg", "fedadam", "median", "clipping", "fedprox", "local", "int8"),
     "attendance": ("present", "late", "outages", "departure"),
     "start": ("new", "initial", "resumed", "extended", "compared"),
@@ -31,7 +31,7 @@ class Study:
     task: str
     findings: str = "all"
     hospitals: str = "equal"
-    protection: str = "open"
+    protection: str = "policy"
     rule: str = "fedavg"
     attendance: str = "present"
     start: str = "new"
@@ -54,6 +54,11 @@ class Study:
         return self.task in ("pictures", "ct", "head", "finetuned")
 
     @property
+    def has_policies(self):
+        """Whether the hospitals have default policies. Otherwise their folders are given with `--site`."""
+        return self.protection != "open"
+
+    @property
     def has_noise(self):
         """Whether noise reaches the model. Fedward adds that of differential privacy only to its own tasks."""
         return self.protection == "noise" or (self.protection == "private" and self.is_built_in)
@@ -66,7 +71,7 @@ class Study:
 
 PLAIN = tuple(Study(task, findings) for task in FACTORS["task"] for findings in ("all", "tenth"))
 FIXED = (
-    Study("ct", findings="three", protection="policy"),
+    Study("ct", findings="three"),
     Study("program", protection="noise"),
     Study("program", rule="fedadam", start="compared"),
     Study("program", attendance="turbulent"),
@@ -76,7 +81,6 @@ FIXED = (
 REFUSED = {
     ("secure", "median"): "remove secure, or use FedAvg",
     ("secure", "clipping"): "remove secure, or use FedAvg",
-    ("small", "policy"): "add patients, or remove west from the job",
     ("head", "fedadam"): "use FedAvg",
     ("head", "initial"): "or remove model.initial",
     ("head", "noise"): "protect the patients with training.differentialPrivacy",

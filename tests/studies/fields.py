@@ -22,12 +22,12 @@ UNVARIED = {
         "training.normalization training.robustScaling training.mirror training.mirrorPrediction "
         "training.augmentation training.foregroundFraction training.initialOutputs training.warmupSteps "
         "training.largestComponent training.updateRms training.fitWindows training.predictionChecks "
-        "training.coarseProfile training.penalties training.imageSizeRange rounds.patience "
+        "training.coarseProfile training.imageSizeRange rounds.patience "
         "aggregation.weightExponent aggregation.serverMomentum aggregation.serverSchedule "
         "evaluation.direction evaluation.maxMetrics evaluation.noise evaluation.sampleFraction evaluation.early"
     ),
     "They stand in for statistics that a site keeps, which tests/unit/operator/hub/test_silent_sites.py tries.": (
-        "model.auto.patients model.auto.scanSize model.auto.scanSpacing data.checkLabelsAt"
+        "data.checkLabelsAt"
     ),
     "They tune a rule, of whose kind the factor `rule` has one with its defaults.": (
         "aggregation.serverLearningRate aggregation.beta1 aggregation.beta2 aggregation.tau aggregation.trim "

@@ -76,9 +76,15 @@ def make_patient(study, name, *, is_ill):
 
 
 def patients_of(study, site):
-    """Return the patients who consent. West can be the small hospital, and south the one with few findings."""
-    count = 30 if study.findings == "tenth" else 20
+    """Return the patients who consent. West can be the small hospital, and south the one with few findings.
+
+    A plain study's hospitals are large enough for their scores to leave under the default `minCases`. The small one
+    can only train.
+    """
+    count = 80 if study.classifies else 30
     if (study.hospitals, site) == ("small", "west"):
+        count = 7
+    if (study.hospitals, site) == ("tiny", "west"):
         count = 3
     ill = count // 2 if study.classifies else count  # a classifier needs both classes
     if study.findings == "tenth":
@@ -89,9 +95,9 @@ def patients_of(study, site):
     return [make_patient(study, f"{site}{first + number:02}", is_ill=number < ill) for number in range(count)]
 
 
-def new_patients(study):
+def new_patients(study, count=24):
     """Return patients of no hospital, on whom a delivered model is judged."""
-    return [make_patient(study, f"new{number:02}", is_ill=number % 2 == 0) for number in range(24)]
+    return [make_patient(study, f"new{number:02}", is_ill=number % 2 == 0) for number in range(count)]
 
 
 def write_array(path, values):
@@ -105,7 +111,10 @@ def write_array(path, values):
 
 
 def write_hospital(folder, study):
-    """Write the dataset of the site that `folder` is named after, with one further patient who has opted out."""
+    """Write the dataset of the site that `folder` is named after, with one further patient who has opted out.
+
+    Scarce hospitals declare a split whose held-out groups are too small for any score to leave under `minCases`.
+    """
     site = folder.name
     is_renumbered = (study.hospitals, site) == ("renumbered", "west")
     order = (1, 0) if is_renumbered else (0, 1)
@@ -121,6 +130,11 @@ def write_hospital(folder, study):
     if study.classifies:
         (folder / "labels.csv").write_text("\n".join(rows) + "\n")
     (folder / "opt-out.txt").write_text(f"{opted_out.name}\n")
+    if study.hospitals == "scarce":
+        names = [patient.name for patient in patients]
+        split = {"validation": names[::20], "test": names[10::20]}
+        split["training"] = [name for name in names if name not in split["validation"] + split["test"]]
+        (folder / "split.json").write_text(json.dumps(split))
     description = {
         "channel_names": {str(number): channels_of(study)[channel] for number, channel in enumerate(order)},
         "labels": dict(zip(("background", *LABELS), values, strict=True)),

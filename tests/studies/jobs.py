@@ -80,8 +80,6 @@ RULES = {
     "local": {"model.local": ["*.bn*"]},
     "int8": {"transport.encoding": "int8"},
 }
-MIN_CASES = 5
-"""That of the policy in docs/how-to/hospital-admin.md."""
 
 
 def settings_of(study):
@@ -93,6 +91,11 @@ def settings_of(study):
     settings |= PROTECTIONS.get(study.protection, {}) | RULES.get(study.rule, {})
     if study.values >= {"ct", "tenth"}:  # most crops show nothing, and the network has no pretrained weights
         settings |= {"training.localSteps": 16, "training.batchSize": 6}
+    if study.task == "head" and not study.has_noise:
+        if study.attendance == "present" and study.start != "extended":
+            settings["rounds.count"] = 60  # Fedward would raise a smaller number, so that the head converges
+        else:
+            settings["training.penalties"] = [1]  # which keeps the few rounds
     if study.values >= {"program", "noise"}:
         # This noise exceeds the variances of the network. A choice of the best round would hide the harm.
         settings["privacy.filters"] = [{"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}]
@@ -122,8 +125,8 @@ def absences_of(study):
     return {site: list(missed) for site, missed in patterns[study.attendance].items()}
 
 
-def write_job(file, settings, datasets, *, min_cases=0, code=None):
-    """Write a job with a policy for each site in `datasets`, and a ConfigMap if there is `code`."""
+def write_job(file, settings, datasets, *, code=None):
+    """Write a job with a default policy for each site in `datasets`, and a ConfigMap if there is `code`."""
     if settings.get("aggregation.algorithm") not in ROBUST_RULES:
         settings = {"aggregation.secure": False, **settings}  # masking is a factor of its own
     spec = {}
@@ -136,8 +139,8 @@ def write_job(file, settings, datasets, *, min_cases=0, code=None):
     kind = {"apiVersion": "fedward.io/v1alpha1"}
     documents = [{**kind, "kind": "FederatedJob", "metadata": {"name": "study"}, "spec": spec}]
     for site, folder in datasets.items():
-        policy = {"datasets": [{"name": settings["data.dataset"], "volume": {"hostPath": {"path": str(folder)}}}]}
-        policy["privacy"] = {"exactResults": True, "minCases": min_cases}
+        dataset = {"name": settings["data.dataset"], "volume": {"hostPath": {"path": str(folder)}}}
+        policy = {"datasets": [dataset | {"share": "statistics"}], "privacy": {"exactResults": True}}
         documents.append({**kind, "kind": "SitePolicy", "metadata": {"name": site}, "spec": policy})
     if code:
         documents.append({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "code"}, "data": code})
@@ -146,7 +149,8 @@ def write_job(file, settings, datasets, *, min_cases=0, code=None):
 
 
 def write_study_job(folder, study):
+    """Write a study's job, and return the options that its command needs."""
     code = {name: (_PROGRAMS / name).read_text() for name in _FILES.get(study.task, ())}
     datasets = {site: folder / "data" / site for site in sites_of(study)}
-    min_cases = MIN_CASES if study.protection == "policy" else 0
-    return write_job(folder / "job.yaml", settings_of(study), datasets, min_cases=min_cases, code=code)
+    write_job(folder / "job.yaml", settings_of(study), datasets if study.has_policies else {}, code=code)
+    return [] if study.has_policies else [f"--site={site}={data}" for site, data in datasets.items()]

@@ -8,10 +8,11 @@ import numpy as np
 from tests.process.in_process import fedward
 from tests.studies import models
 from tests.studies.hospitals import LABELS, new_patients, patients_of, sites_of
-from tests.studies.jobs import MIN_CASES, absences_of, settings_of
+from tests.studies.jobs import absences_of, settings_of
 from tests.studies.running import BASELINES
 from tests.studies.tolerances import least_quality
 
+from fedward_operator.api.policy import Privacy
 from fedward_protocol.findings import SENTENCES
 from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.wire import federation_pb2 as pb
@@ -58,7 +59,7 @@ def faults_of(study, folder):
 
 def _rightly_has_no_score(study, folder, printed):
     """Return whether a comparison has failed only because `minCases` leaves no ill test patient, and reports it."""
-    if not (study.classifies and study.values >= {"compared", "policy"}) or "There is no AUC" not in printed:
+    if not (study.classifies and study.has_policies and study.start == "compared") or "There is no AUC" not in printed:
         return False
     return "minCases" in printed and not Run(study, _compared(study, folder, "federated")).has_ill_test_patient()
 
@@ -247,10 +248,10 @@ class Run:
                     yield f"{site} lists {float(listed):.3f} for {patient.name}, but the model gives {true:.3f}."
 
     def _cannot_release_a_test(self):
-        """Return whether `minCases` exceeds the test patients of a class at each site, and the run has warned of it."""
-        largest = max(len(patients_of(self.study, site)) for site in sites_of(self.study))
-        tested_of_a_class = largest * settings_of(self.study).get("data.testFraction", 0) / 2
-        is_too_few = self.study.classifies and self.study.protection == "policy" and tested_of_a_class < MIN_CASES
+        """Return whether `minCases` exceeds the ill test patients at each site, and the run has warned of it."""
+        most_ill = max(sum(each.is_ill for each in patients_of(self.study, site)) for site in sites_of(self.study))
+        tested = most_ill * settings_of(self.study).get("data.testFraction", 0)
+        is_too_few = self.study.classifies and self.study.has_policies and tested < Privacy().min_cases
         return is_too_few and any(warning["code"] == "NotEvaluated" for warning in self._warnings)
 
     def headline_faults(self, printed):

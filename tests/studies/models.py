@@ -33,12 +33,28 @@ def predict(study, model, patients):
     """
     if not study.is_built_in:
         return _predict_with_own_network(study, model, patients)
+    if study.classifies:
+        return [each["probabilities"]["ill"] for each in diagnose(model, patients)]
+    with _bundle_and_scans(model, patients) as (bundle, scans):
+        return _segment(bundle, scans)
+
+
+def diagnose(model, patients):
+    """Return a built-in classifier's "predicted" class and its "probabilities" for each patient."""
+    with _bundle_and_scans(model, patients) as (bundle, scans):
+        classifier = importlib.import_module("bundle.classify").Classifier(bundle)
+        return [classifier.predict(*files)["diagnosis"] for files in scans]
+
+
+@contextmanager
+def _bundle_and_scans(model, patients):
+    """Yield a model's importable bundle, and for each patient the files of their channels."""
     with tempfile.TemporaryDirectory() as scratch, _importable(model / "bundle"):
         scans = []
         for patient in patients:
             channels = enumerate(patient.image)
             scans.append([write_array(Path(scratch, f"{patient.name}_{number}"), each) for number, each in channels])
-        return (_classify if study.classifies else _segment)(model / "bundle", scans)
+        yield model / "bundle", scans
 
 
 @torch.no_grad()
@@ -68,11 +84,6 @@ def _importable(bundle):
         own = {"bundle", *(file.stem for file in bundle.glob("*.py"))}
         for name in [name for name in sys.modules if name.partition(".")[0] in own]:
             del sys.modules[name]
-
-
-def _classify(bundle, scans):
-    classifier = importlib.import_module("bundle.classify").Classifier(bundle)
-    return [classifier.predict(*files)["diagnosis"]["probabilities"]["ill"] for files in scans]
 
 
 def _segment(bundle, scans):

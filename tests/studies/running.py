@@ -69,10 +69,10 @@ class Runner:
         shutil.rmtree(folder, ignore_errors=True)
         for site in sites_of(study):
             write_hospital(folder / "data" / site, study)
-        write_study_job(folder, study)
+        options = write_study_job(folder, study)
         if study.start == "initial":
             (folder / "earlier").symlink_to(self.run(self._earlier(study)) / "out")
-        (folder / "exit-code").write_text(str(self._train(study, folder)))
+        (folder / "exit-code").write_text(str(self._train(study, folder, options)))
         return folder
 
     def _earlier(self, study):
@@ -80,24 +80,25 @@ class Runner:
         plain = Study(study.task, seed=1)
         return replace(plain, protection="private") if study.protection == "private" and study.is_built_in else plain
 
-    def _train(self, study, folder):
+    def _train(self, study, folder, options):
         rounds = settings_of(study)["rounds.count"]
         absences = absences_of(study)
         variables = {"STUDY_ABSENCES": json.dumps(absences)}
         if study.start == "compared":
             (folder / "variants.yaml").write_text(json.dumps({"federated": {}, **BASELINES}))
-            return self.start(folder, "compare", "--variants=variants.yaml", **variables).wait()
+            return self.start(folder, "compare", "--variants=variants.yaml", *options, **variables).wait()
         if study.start == "resumed":
-            self._kill_in_round(folder, rounds // 2 + 1, variables)
+            self._kill_in_round(folder, rounds // 2 + 1, options, variables)
         if study.start == "extended" and (
-            code := self.start(folder, "run", f"--rounds={2 * rounds // 3}", **variables).wait()
+            code := self.start(folder, "run", f"--rounds={2 * rounds // 3}", *options, **variables).wait()
         ):
             return code
-        return self.start(folder, "run", **variables).wait()
+        return self.start(folder, "run", *options, **variables).wait()
 
-    def _kill_in_round(self, folder, number, variables):
+    def _kill_in_round(self, folder, number, options, variables):
         halted = folder / "halted"
-        with self.start(folder, "run", STUDY_HALT_ROUND=str(number), STUDY_HALTED=str(halted), **variables) as run:
+        halting = {"STUDY_HALT_ROUND": str(number), "STUDY_HALTED": str(halted)}
+        with self.start(folder, "run", *options, **halting, **variables) as run:
             try:
                 wait_until("the run halts", lambda: halted.exists() or run.poll() is not None, _PATIENCE_S)
             finally:

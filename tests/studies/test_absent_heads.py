@@ -30,12 +30,12 @@ def unfamiliar_scans(folder, site):
 
 @pytest.mark.parametrize("absences", [{"south": [1]}, {"south": [1], "north": [2]}], ids=["late", "joins alone"])
 def test_the_scans_of_unlike_hospitals_are_familiar(runner, tmp_path, absences):
-    study = Study("head")
+    study = Study("head", attendance="late")
     for site in SITES:
         write_hospital(tmp_path / site, study)
     for file in (tmp_path / "south/imagesTr").iterdir():
         ImageOps.invert(Image.open(file)).resize((8, 8)).resize((32, 32), Image.Resampling.NEAREST).save(file)
-    settings = settings_of(study) | {"sites.names": list(SITES), "rounds.quorum": 1, "training.penalties": [1]}
+    settings = settings_of(study) | {"sites.names": list(SITES), "rounds.quorum": 1}
     write_job(tmp_path / "job.yaml", settings, {site: tmp_path / site for site in SITES})
 
     code = runner.start(tmp_path, "run", STUDY_ABSENCES=json.dumps(absences)).wait()

@@ -1,12 +1,12 @@
 """A protection changes only its own fields in the plan of each real dataset."""
 
 import os
-from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
 import pytest
-from tests.studies.jobs import MIN_CASES, PROTECTIONS, write_job
+from tests.studies.jobs import PROTECTIONS, write_job
+from tests.studies.reference import CHANGED_BY_POLICY, changed_fields, fields_of
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
@@ -34,7 +34,7 @@ LISTED_CLASSES = {"skin": ["akiec", "bcc", "bkl", "df", "mel", "nv", "vasc"]}
 FEW_SITES = ("head-neck", "hippocampus", "vessels")
 """The datasets with fewer than the three sites that a secure sum needs."""
 TOO_SMALL = "tcia05"
-"""The site that has fewer patients than `MIN_CASES`, and so could not take part."""
+"""The site that has fewer patients than the default `minCases`, and so could not take part."""
 
 _CLASS_SHARES = ("data.decisionWeights.*", "data.positiveShares.*")
 _SCAN_STATISTICS = ("training.predictionChecks", "training.coarseProfile")
@@ -45,7 +45,7 @@ _RECIPE = (
 )
 _NOISY_SCORES = ("evaluation.noise.*", "evaluation.metric", "evaluation.direction", "sendsCountsAndSizes")
 MAY_DIFFER = {
-    "policy": ("data.fitSplit", *_CLASS_SHARES),
+    "open": (*CHANGED_BY_POLICY, *_CLASS_SHARES),
     "secure": ("aggregation.secure", "training.weightCap"),
     "partial": ("privacy.filters*", "aggregation.serverLearningRate", "data.positiveShares.*", *_SCAN_STATISTICS),
     "noise": ("privacy.filters*", *_RECIPE),
@@ -68,18 +68,6 @@ def sites_in(dataset):
     return {site.name: site for site in sorted(folder.iterdir()) if site.is_dir() and site.name != TOO_SMALL}
 
 
-def fields_of(document, prefix=""):
-    """Return a plan's values by their paths. A list of sections, such as one for each channel, is numbered."""
-    if isinstance(document, list) and document and isinstance(document[0], dict):
-        document = dict(enumerate(document))
-    if not isinstance(document, dict):
-        return {prefix.removesuffix("."): document}
-    fields = {}
-    for name, value in document.items():
-        fields |= fields_of(value, f"{prefix}{name}.")
-    return fields
-
-
 @pytest.fixture(scope="module")
 def plan(tmp_path_factory):
     @cache
@@ -89,9 +77,9 @@ def plan(tmp_path_factory):
         if target := DATASETS[dataset]:
             settings["data.targets"] = [{"name": target, "classes": LISTED_CLASSES.get(dataset)}]
         settings |= PROTECTIONS.get(protection, {})
-        min_cases = MIN_CASES if protection == "policy" else 0
-        file = write_job(tmp_path_factory.mktemp("plan") / "job.yaml", settings, sites, min_cases=min_cases)
-        job = configure_job(load_job(file, [], {}), lambda _: None, file.with_name("out"))
+        with_policies, given = ({}, sites) if protection == "open" else (sites, {})
+        file = write_job(tmp_path_factory.mktemp("plan") / "job.yaml", settings, with_policies)
+        job = configure_job(load_job(file, [], given), lambda _: None, file.with_name("out"))
         return fields_of(job.check_local().plan().model_dump(mode="json", by_alias=True, exclude={"job"}))
 
     return plan
@@ -99,17 +87,11 @@ def plan(tmp_path_factory):
 
 @pytest.mark.parametrize(("dataset", "protection"), CASES)
 def test_a_protection_changes_only_its_own_fields(plan, dataset, protection):
-    plain, protected = plan(dataset, "open"), plan(dataset, protection)
+    plain, protected = plan(dataset, "policy"), plan(dataset, protection)
     patterns = MAY_DIFFER[protection] + ALSO_DIFFERS.get((dataset, protection), ())
 
-    unexpected = {}
-    for path in plain.keys() | protected.keys():
-        may_differ = any(fnmatchcase(path, pattern) for pattern in patterns)
-        if plain.get(path) != protected.get(path) and not may_differ:
-            unexpected[path] = (plain.get(path), protected.get(path))
-
     assert protected != plain
-    assert not unexpected
+    assert not changed_fields(plain, protected, patterns)
 
 
 @pytest.mark.parametrize("dataset", CLASSIFIED)

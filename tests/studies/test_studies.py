@@ -1,16 +1,41 @@
 """Every study trains a model that the judge accepts, and every refusal has a remedy. See tests/README.md."""
 
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from tests.studies.factors import FACTORS, FIXED, REFUSED, Study, read_array, study_of
 from tests.studies.judge import faults_of
+from tests.studies.reference import differences, lacking_figures
 from tests.studies.running import runner_in
 
 pytestmark = [pytest.mark.thorough, pytest.mark.torch, pytest.mark.linux]
 
 STUDIES = dict.fromkeys([*map(Study, FACTORS["task"]), *FIXED, *read_array()])
+
+
+def in_both_splits(metrics):
+    return {f"{split} {metric}" for split in ("validation", "test") for metric in metrics.split()}
+
+
+LACKING = {
+    Study("pictures"): set(),
+    Study("ct", findings="three"): {
+        *in_both_splits("dice dice_present hd95 hd95_present false_alarms was_poor was_doubted was_poor_and_doubted"),
+        *("test precision", "test precision_present", "test surface_dice", "test surface_dice_present"),
+        *("validation scan_auc", "validation scan_sensitivity", "validation scan_specificity"),
+        *("validation too_large", "validation too_many_pieces"),
+    },
+    Study("head"): set(),
+    Study("head", hospitals="scarce"): {
+        *in_both_splits("auc auc_within_sites accuracy log_loss sensitivity specificity ppv npv"),
+        *("roc", "heterogeneity"),
+    },
+    Study("finetuned"): set(),
+    Study("program"): set(),
+}
+"""The studies that are compared with their run under `--site`, each with the figures that only that run reports."""
 
 
 @pytest.fixture(scope="module")
@@ -25,6 +50,35 @@ def test_a_study_gives_the_right_answer(runner, study):
     faults = faults_of(study, runner.run(study))
 
     assert not faults, "\n".join(faults)
+
+
+@pytest.mark.parametrize("study", LACKING, ids=str)
+def test_default_policies_train_the_model_of_the_reference(runner, study):
+    found = list(differences(study, *outputs_with_reference(runner, study)))
+
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize("study", LACKING, ids=str)
+def test_default_policies_keep_only_the_listed_figures_of_the_reference_back(runner, study):
+    out, reference = outputs_with_reference(runner, study)
+
+    # Some figures leave or stay with the model's errors, which can differ between machines.
+    assert lacking_figures(out, reference) <= LACKING[study]
+
+
+def outputs_with_reference(runner, study):
+    folders = [runner.run(each) for each in (study, replace(study, protection="open"))]
+    for folder in folders:
+        assert (folder / "exit-code").read_text() == "0", (folder / "printed.txt").read_text()
+    return [folder / "out" for folder in folders]
+
+
+def test_a_hospital_with_fewer_patients_than_min_cases_is_refused(runner):
+    folder = runner.run(Study("program", hospitals="tiny"))
+
+    assert (folder / "exit-code").read_text() != "0"
+    assert "add patients, or remove west from the job" in " ".join((folder / "printed.txt").read_text().split())
 
 
 @pytest.mark.parametrize("values", REFUSED, ids="-".join)
