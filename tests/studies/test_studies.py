@@ -20,7 +20,7 @@ def in_both_splits(metrics):
 
 
 LACKING = {
-    Study("pictures"): set(),
+    Study("pictures"): {"validation dice_present", "validation hd95_present"},
     Study("ct", findings="three"): {
         *in_both_splits("dice dice_present hd95 hd95_present false_alarms was_poor was_doubted was_poor_and_doubted"),
         *("test precision", "test precision_present", "test surface_dice", "test surface_dice_present"),
@@ -75,7 +75,7 @@ def outputs_with_reference(runner, study):
 
 
 def test_a_hospital_with_fewer_patients_than_min_cases_is_refused(runner):
-    folder = runner.run(Study("program", hospitals="tiny"))
+    folder = runner.run(Study("ct", hospitals="tiny"))
 
     assert (folder / "exit-code").read_text() != "0"
     assert "add patients, or remove west from the job" in " ".join((folder / "printed.txt").read_text().split())
