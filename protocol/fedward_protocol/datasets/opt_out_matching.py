@@ -15,7 +15,7 @@ from functools import cached_property
 from itertools import groupby
 
 from fedward_protocol.datasets import name_index
-from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
+from fedward_protocol.datasets.identifiers import caseless, loose, misreadings, unseparated
 from fedward_protocol.datasets.name_index import Named, NameIndex
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, Line
 from fedward_protocol.text import listed
@@ -156,7 +156,8 @@ def _verdict(line: Line, found: set[str], patients: PatientIndex, named: set[str
     if len(found) > 1:
         return LineMatch(line, held=frozenset(found), doubt=Doubt.SEVERAL)
     if not found:
-        held = patients.near(line.name).union(*map(patients.mentioned, line.others)) - named
+        held = patients.near(line.name).union(*map(patients.mentioned, line.others))
+        held = held.union(*map(patients.misread, (line.text, line.name, *line.others))) - named
         return LineMatch(line, held=frozenset(held), doubt=Doubt.NEARLY if held else Doubt.NOBODY)
     (patient,) = found
     others = () if patients.fitting(line.text) else line.others
@@ -221,6 +222,14 @@ class PatientIndex:
         fits = [self.fitting(each) or self.alike(each) for each in (text.strip(), *words) if each]
         # What several patients share is a class or a folder.
         return {patient for found in fits if len(found) == 1 for patient in found}
+
+    def misread(self, name: str) -> set[str]:
+        """Return the patients whom a name would fit if the list, or the table of patients, had another encoding."""
+        wholes, parts = self._similar
+        found = set()
+        for spelling in misreadings(name):
+            found |= self.mentioned(spelling) | _look_up(wholes, spelling) | _look_up(parts, spelling)
+        return self._unless_everybody(found)
 
     def near(self, written: str) -> set[str]:
         """Return the patients whose names resemble a name that fits nobody exactly."""

@@ -68,6 +68,37 @@ def test_a_text_that_needs_a_guess_is_refused_with_its_line(content):
         decode_text(content)
 
 
+MISREAD = [("Dvořák", "cp1250"), ("Müller", "mac_roman"), ("Jörg", "cp850"), ("山田", "cp932"), ("Işık", "cp1254")]
+
+
+@pytest.mark.parametrize(("name", "encoding"), MISREAD)
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("test.txt", "c10\n{}"),
+        ("test.txt", "c10\nimages/{}_7.png"),
+        ("split.json", '{{"test": ["c10", "{}_7"]}}'),
+        ("labels.csv", "image,split\nc10,test\nc11,train\n{}_7.png,test"),
+        ("dataset.json", '{{"setAside": ["{}_7"]}}'),
+        ("opt-out.txt", "{}_7"),
+    ],
+)
+def test_a_case_whose_name_is_misread_as_western_does_not_train(root, file, text, name, encoding):
+    lay_out(root, f"images/{name}_7.png", f"masks/{name}_7.png", [7])
+    (root / file).write_bytes(text.format(name).encode(encoding))
+    kept_out = {case.name for case in cases(root) if case.exclusion or case.split == "test"}
+    assert kept_out - {"c10"} == {f"{name}_7"}
+
+
+@pytest.mark.parametrize(("name", "encoding"), MISREAD)
+@pytest.mark.parametrize("file", ["test.txt", "opt-out.txt"])
+def test_a_list_finds_a_patient_whose_name_is_misread_in_the_table(root, file, name, encoding):
+    rows = [*PATIENTS[:-2], ["c20", name], ["c21", name]]
+    (root / "labels.csv").write_bytes("\n".join(map(",".join, rows)).encode(encoding))
+    (root / file).write_bytes(name.encode())
+    assert {case.name for case in cases(root) if case.exclusion or case.split == "test"} == {"c20", "c21"}
+
+
 def test_a_search_finds_the_names_of_both_encodings():
     assert readable_text(mixed("Müller", "Weiß")) == "Müller\nWeiß\n"
 

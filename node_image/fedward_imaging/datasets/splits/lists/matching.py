@@ -18,7 +18,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.identifiers import caseless, loose
+from fedward_protocol.datasets.identifiers import caseless, loose, misreadings
 from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.splits import Split
@@ -55,6 +55,8 @@ class CaseFinder:
         key = (name, is_patient)
         if key not in self._found:
             matches = self._look_up(name, is_patient=is_patient)
+            if not matches:
+                matches = matches.union(*(self._by_start.get(loose(each), ()) for each in misreadings(name)))
             if self._is_category(name, matches):
                 matches = Found()
             self._found[key] = matches
