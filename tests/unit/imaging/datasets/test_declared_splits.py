@@ -413,6 +413,16 @@ def test_the_test_cases_of_all_folds_are_held_out_without_a_choice(root):
     refusal_of(root, {"long.csv": [*rows[:-1], "c21,2,train"]})
 
 
+@pytest.mark.parametrize("number", ["", "-1", "99"])
+@pytest.mark.parametrize(("held_out", "chosen"), [("val", "ttttVVVVttXX"), ("test", "....XXXX..XX")])
+def test_a_test_set_beside_the_folds_is_held_out_with_and_without_a_choice(root, number, held_out, chosen):
+    rows = [
+        row for row in row_for_each_fold("case,fold,split", "{name},{fold},{word}", held_out) if row[:3] not in TEST
+    ]
+    assert read(root, {"long.csv": [*rows, *(f"{name},{number},test" for name in TEST)]}) == (TESTED, 1)
+    assert read(root, {"dataset.json": {"validationFold": 1}}) == (chosen, 0)
+
+
 def test_a_case_that_every_fold_tests_by_chance_is_no_test_set(root):
     rows = row_for_each_fold("case,fold,split", "{name},{fold},{word}", "test")
     rows = [row.replace("train", "test") if row.startswith("c21") else row for row in rows]

@@ -26,7 +26,7 @@ from fedward_protocol.splits import Split
 _OTHER_SENSES = re.compile(r"eval|dev|tun(e|ing)", re.IGNORECASE)
 _FLAG = re.compile(r"^is|(set|split|cohort|out)$", re.IGNORECASE)
 _NUMBERED_FOLD = re.compile(r"fold[\W_]?\d+", re.IGNORECASE)
-_OF_LABELS = re.compile(r"label", re.IGNORECASE)
+_OF_LABELS = re.compile(r"label(?!l?ed)", re.IGNORECASE)
 _FRACTION = re.compile(r"-?\d{0,3}[.,]\d+(e-?\d+)?%?")
 _YES = frozenset({"1", "true", "yes", "y", "x"})
 _NO = frozenset({"0", "false", "no", "n", ""})
@@ -333,9 +333,17 @@ def _by_fold(listing: Listing, column: int) -> Iterator[Listing]:
     """Divide the listing of a table that has a row for each case and fold, whose number is in `column`."""
     heading = listing.header[column]
     cells = listing.cells(column)
-    for fold in fold_numbers(heading, cells):
-        # A row without a number, such as that of a test case, holds for every fold.
-        is_own = [cell == fold or not re.search(r"\d", cell) for cell in cells]
+    untested = [cell for cell, split in zip(cells, listing.splits, strict=True) if split is not Split.TEST]
+    folds = fold_numbers(heading, untested) or fold_numbers(heading, cells)
+
+    def part(title: str, is_own: Sequence[bool]) -> Listing:
         rows = list(compress(listing.rows, is_own))
         splits = list(compress(listing.splits, is_own))
-        yield replace(listing, group=f"{listing.group}/fold {fold}", rows=rows, splits=splits, column=heading)
+        return replace(listing, group=f"{listing.group}/{title}", rows=rows, splits=splits, column=heading)
+
+    # A test set beside the folds has a blank, -1 or a number of its own. It holds whichever fold is chosen, if any.
+    is_tested = [cell not in folds and split is Split.TEST for cell, split in zip(cells, listing.splits, strict=True)]
+    if any(is_tested):
+        yield part("test", is_tested)
+    for fold in folds:
+        yield part(f"fold {fold}", [cell == fold or cell not in folds for cell in cells])
