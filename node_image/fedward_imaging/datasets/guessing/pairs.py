@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -128,6 +128,8 @@ def _as_guess(snapshot: Snapshot, pairing: _Pairing) -> Guess:
     description = snapshot.description
     drawn = pairing.drawn
     chosen = _like_labelled(root, pairing.scans, drawn) if len(drawn) < len(pairing.scans) else set(drawn)
+    if description.missing_is_empty:
+        chosen -= _numbered_otherwise(root, pairing.scans, drawn)
     description = replace(description, channels=description.channels or dict(enumerate(pairing.channels)))
     entries = [_files_of(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(chosen)]
     others = [scan for index, scan in enumerate(pairing.scans) if index not in chosen]
@@ -256,6 +258,14 @@ def _like_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequen
     kinds = [(positions[path], any(map(str.isdecimal, stem_of(path.name)))) for path in paths]
     labelled = {kinds[index] for index in drawn}
     return {index for index, kind in enumerate(kinds) if kind in labelled}
+
+
+def _numbered_otherwise(root: Path, scans: Sequence[Case], drawn: Collection[int]) -> set[int]:
+    """Return the indices of the scans that lack a number which all scans with a mask share, as P7_b0 lacks b1000."""
+    paths = [_HASH.sub("0", relative_path(root, scan.files[0])) for scan in scans]
+    numbers = [set(enumerate(re.findall(r"\d+", path))) for path in paths]
+    shared = set.intersection(*(numbers[index] for index in drawn)) if len(drawn) > 1 else set()
+    return {index for index, own in enumerate(numbers) if not shared <= own}
 
 
 def _refuse_unlike_scans(snapshot: Snapshot, description: Description, others: Sequence[Case]) -> None:

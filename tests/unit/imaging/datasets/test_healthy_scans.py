@@ -96,6 +96,13 @@ def test_the_other_sequence_of_an_ill_patient_is_not_healthy(tmp_path):
     assert healthy_scans_of_offers(tmp_path)[0] == {flair.format(n=n) for n in HEALTHY}
 
 
+@pytest.mark.parametrize(("drawn", "other"), [("P{n}_b1000", "P{n}_b0"), ("P{n}_1", "P{n}_2")])
+def test_a_sequence_that_differs_only_in_a_number_is_not_healthy(tmp_path, drawn, other):
+    scans = f"images/{drawn}.png|images/{other}.png"
+    lay_out(lay_out(tmp_path, scans, f"masks/{drawn}.png", ILL), scans, "", HEALTHY)
+    assert healthy_scans_of_offers(tmp_path)[0] == {f"images/{drawn}.png".format(n=n) for n in HEALTHY}
+
+
 def test_the_controls_are_offered_without_the_figures(tmp_path):
     lay_out(tmp_path, "images/P{n}.png", "masks/P{n}.png", ILL)
     lay_out(tmp_path, "normal/P{n}.png|docs/logo.png", "", HEALTHY)
