@@ -30,7 +30,7 @@ from fedward_imaging.datasets.cases import PAIRS_FORMAT
 from fedward_imaging.datasets.declarations.file_names import Kind, Suspect, suspect_of
 from fedward_imaging.datasets.description import DESCRIPTION, Description, meant_key, own_keys, read_description
 from fedward_imaging.datasets.parsing.documents import READABLE_ENDINGS, documents_among, format_of, title_of
-from fedward_imaging.datasets.parsing.split_names import is_plain, mentions_split, split_of
+from fedward_imaging.datasets.parsing.split_names import is_plain, mentions_split, plain_split_of, split_of
 from fedward_imaging.datasets.parsing.table import TableError, TableFile, first_cells, is_table
 from fedward_imaging.datasets.parsing.words import relative_path
 from fedward_imaging.datasets.refusals import ExplainedError
@@ -41,6 +41,7 @@ from fedward_imaging.datasets.tables.table_search import (
     declared_name,
     declared_tables,
     may_be_about_scans,
+    may_name_scans,
     named_tables,
     table_in,
 )
@@ -291,6 +292,9 @@ def _has_other_purpose(path: Path, headings: Sequence[str]) -> bool:
     if len(headings) == 1:
         # A single column relates no scan to a patient.
         return True
+    if len(set(filter(None, map(plain_split_of, headings)))) > 1:
+        # It has a column of cases for each split.
+        return False
     return not any(has_role(name, role) for name in headings for role in _DECLARING_COLUMNS)
 
 
@@ -355,8 +359,12 @@ def _check_cells(snapshot: Snapshot, path: Path) -> None:
         snapshot.read(TableFile, path)
     except TableError as error:
         with suppress(UnreadableError):  # other damage has rules of its own
-            is_declaration = not _has_other_purpose(path, error.columns)
-            if is_declaration and read_document(path).flaw and may_be_about_scans(snapshot, path):
+            if not read_document(path).flaw:
+                return
+            if not _has_other_purpose(path, error.columns) and may_be_about_scans(snapshot, path):
+                raise
+            # Under any heading, the missing value of a formula can be a scan's patient or its split.
+            if path.suffix.lower() == ".xlsx" and may_name_scans(snapshot, path):
                 raise
 
 

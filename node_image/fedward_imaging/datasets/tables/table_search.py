@@ -92,9 +92,12 @@ def find_tables(
 
 
 def may_be_about_scans(snapshot: Snapshot, path: Path) -> bool:
-    """Return whether a table that cannot be parsed lies near the way to the scans, or may name one of them."""
-    if lies_near(path, folders_towards(snapshot.root, snapshot.images)):
-        return True
+    """Return whether a table, even a damaged one, lies near the way to the scans, or may name one of them."""
+    return lies_near(path, folders_towards(snapshot.root, snapshot.images)) or may_name_scans(snapshot, path)
+
+
+def may_name_scans(snapshot: Snapshot, path: Path) -> bool:
+    """Return whether a cell of a table names a scan, or its cells cannot be made out."""
     cells = all_cells(path)
     if cells is None:
         return True

@@ -135,6 +135,9 @@ def test_a_declaration_in_mixed_encodings_is_refused(root, name, content):
         ("far/away/clinic.xlsx", "Sheet", [["number", "withdrawn"], ["X1", "=1=1"]]),
         ("cohort.xlsx", "test", [["c10"], ['="c"&11']]),
         ("exclude.xlsx", "Sheet", [['="c"&11']]),
+        ("clinic.xlsx", "Sheet", [["image", "cohort"], ["c10", '="test"']]),
+        ("clinic.xlsx", "Sheet", [["image", "lesion_id"], ["c10", '="L"&11']]),
+        ("clinic.xlsx", "Sheet", [["val", "test"], ['="c"&10', '="c"&11']]),
     ],
 )
 def test_a_declaration_with_a_formula_without_a_value_is_refused(root, name, title, rows):
