@@ -185,7 +185,7 @@ def first_cells(path: Path) -> list[str]:
 
 def all_cells(path: Path) -> set[str] | None:
     """Return the cells of a table that may be damaged; None if they cannot all be made out."""
-    if why_unopened(path) or path.stat().st_size > MAX_TABLE_BYTES:
+    if path.suffix.lower() not in READABLE_ENDINGS or why_unopened(path) or path.stat().st_size > MAX_TABLE_BYTES:
         return None
     if path.suffix.lower() != ".xlsx":
         return {cell for line in readable_text(path.read_bytes()).splitlines() for cell in _loose_cells(line)}

@@ -69,9 +69,11 @@ def find_tables(
     description = description or snapshot.description
     names = [*targets, *description.columns.values()]
     declared = declared_tables(snapshot.files, description, description.tables, "labelTable")
-    files = [path for path in snapshot.files if path not in skipped] if skipped else snapshot.files
+    named = [path for path in snapshot.files if is_named_labels(path) and path not in skipped]
+    # A labels.csv that lies elsewhere, and names no scan, is another dataset's.
+    named = [path for path in named if may_be_about_scans(snapshot, path)]
     others = [path for path in readable_tables(snapshot) if path not in skipped]
-    if chosen := declared or _named(snapshot.root, files, description):
+    if chosen := declared or _named(snapshot.root, named, description):
         read = tuple(table_in(snapshot, path, names) for path in chosen if path not in skipped)
         return Candidates(read, are_chosen=True, unread=tuple(path for path in others if path not in chosen))
     tables = []

@@ -456,6 +456,14 @@ def test_a_file_that_names_no_case_stops_only_near_the_way_to_the_scans(tmp_path
     assert name in explain(refused.value)
 
 
+def test_the_labels_of_another_dataset_stop_nothing(tmp_path):
+    lay_out(tmp_path, "data/benign/c{n}.png", "", NUMBERS[:6])
+    lay_out(tmp_path, "data/malignant/c{n}.png", "", NUMBERS[6:])
+    put(tmp_path, {"other/lists/labels.csv": ["image,grade", "volume_0101,a", "volume_0102,b"]})
+    cases = open_dataset(tmp_path, Selection.for_check(targets={"grade": ()})).declared()
+    assert [case.classes["grade"] for case in cases] == ["benign"] * 6 + ["malignant"] * 6
+
+
 def test_a_far_file_that_names_cases_still_stops(root):
     refusal_of(root, column("split", "A", "A", "B", file="lists/other/study.csv"))
 
