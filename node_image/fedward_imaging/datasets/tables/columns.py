@@ -15,7 +15,9 @@ from fedward_protocol.text import listed
 ACCESSION = re.compile(rf"(accession|acc){_NUMBER}?")
 SPLIT = re.compile("split")
 _ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
-PERHAPS_PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant|person|case)(s?name|{_NUMBER})?")
+PERHAPS_PATIENT = re.compile(
+    rf"(patient(en)?|pat|subject|participant|person|proband|pseudonym|case)(s?name|{_NUMBER})?"
+)
 PERHAPS_SPLIT = re.compile(r"(data|sub)?set|k?fold|partition|traintest|(data|traintest)split")
 """Columns that match this or `PERHAPS_PATIENT` can also mean something else."""
 

@@ -17,6 +17,7 @@ SIDES = ["train", "train", "val", "val"]
     [
         ({"PatientName": PEOPLE}, ["SamePatientSuspected"]),
         ({"case_id": PEOPLE}, ["SamePatientSuspected"]),
+        ({"Pseudonym": PEOPLE}, ["SamePatientSuspected"]),
         ({"case_id": list("wxyz")}, []),
         ({"PatientName": PEOPLE, "patient": list("wwxx")}, []),
         ({"Set": SIDES}, []),
