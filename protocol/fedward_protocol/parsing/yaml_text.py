@@ -23,41 +23,8 @@ OLD_BOOLEANS = frozenset({"y", "n", "yes", "no", "on", "off"})
 """Booleans in YAML 1.1, which kubectl reads, and text in YAML 1.2."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Rules:
-    nbytes: int
-    values: int
-    is_for_kubectl: bool
-
-
-_OF_MANIFESTS = _Rules(MAX_NBYTES, MAX_VALUES, is_for_kubectl=True)
-_OF_LISTS = _Rules(32 << 20, 1_000_000, is_for_kubectl=False)
-
-
 class YamlError(ValueError):
     """A text cannot be read; the message has the place and the cause."""
-
-
-class InvalidYamlError(YamlError):
-    """A text is no YAML, as opposed to YAML that exceeds a limit."""
-
-
-def load_texts(text: str) -> Any:
-    """Return the document of a text that is not meant for Kubernetes, with every value as text, so that 007 stays.
-
-    Such a text may list a dataset's cases, so it may be larger than a manifest.
-
-    Raises:
-        YamlError: it exceeds a limit. An `InvalidYamlError` if it is no YAML.
-    """
-    if len(text) > _OF_LISTS.nbytes:
-        raise YamlError(f"is larger than {_OF_LISTS.nbytes >> 20} MiB")
-    try:
-        # The versions of YAML differ only in the types of values, and this parser is far faster than the one for 1.2.
-        _Limits(_OF_LISTS).check(yaml.parse(text, yaml.CBaseLoader))
-        return yaml.load(text, yaml.CBaseLoader)  # noqa: S506 - it builds only texts
-    except yaml.YAMLError as error:
-        raise InvalidYamlError("is not YAML") from error
 
 
 def load_all(text: str | bytes) -> list[Any]:
@@ -70,7 +37,7 @@ def load_all(text: str | bytes) -> list[Any]:
         raise YamlError(f"is larger than {MAX_NBYTES >> 20} MiB; put large code into an image")
     try:
         with warnings.catch_warnings(action="ignore"):  # about an anchor that is used again, which is valid
-            _Limits(_OF_MANIFESTS).check(_reader().parse(text))
+            _Limits().check(_reader().parse(text))
             documents: list[Any] = json.loads(json.dumps(list(_reader().load_all(text)), allow_nan=False))
     except YamlError:
         raise
@@ -119,8 +86,7 @@ class _Node:
 class _Limits:
     """Checks the YAML parser's events for size, depth and duplicate keys, before any alias is expanded."""
 
-    def __init__(self, rules: _Rules) -> None:
-        self._rules = rules
+    def __init__(self) -> None:
         self._open = [_Node()]
         self._anchors: dict[str, _Node] = {}
 
@@ -129,27 +95,23 @@ class _Limits:
             try:
                 self._take(event)
             except YamlError as error:
-                raise type(error)(f"{_place(event.start_mark)}: {error}") from None
+                raise YamlError(f"{_place(event.start_mark)}: {error}") from None
 
     def _take(self, event: Any) -> None:
-        if isinstance(event, events.CollectionStartEvent | yaml.CollectionStartEvent):
+        if isinstance(event, events.CollectionStartEvent):
             self._check_depth(1)
             self._anchors.pop(event.anchor or "", None)
-            self._open.append(
-                _Node(
-                    event.anchor, is_map=isinstance(event, events.MappingStartEvent | yaml.MappingStartEvent), depth=1
-                )
-            )
-        elif isinstance(event, events.CollectionEndEvent | yaml.CollectionEndEvent):
+            self._open.append(_Node(event.anchor, is_map=isinstance(event, events.MappingStartEvent), depth=1))
+        elif isinstance(event, events.CollectionEndEvent):
             self._add(self._open.pop())
-        elif isinstance(event, events.ScalarEvent | yaml.ScalarEvent):
-            if self._rules.is_for_kubectl and not event.style and re.fullmatch(r"[-+]?0[0-9]+", event.value):
+        elif isinstance(event, events.ScalarEvent):
+            if not event.style and re.fullmatch(r"[-+]?0[0-9]+", event.value):
                 raise YamlError(f"kubectl reads {event.value} as octal; remove the leading zero, or add quotes")
             self._add(_Node(event.anchor, event.value, characters=len(event.value)))
-        elif isinstance(event, events.AliasEvent | yaml.AliasEvent):
+        elif isinstance(event, events.AliasEvent):
             if event.anchor not in self._anchors:
                 cause = f"the alias *{event.anchor} has no complete anchor before it"
-                raise InvalidYamlError(f"{cause}; add quotes if it is text")
+                raise YamlError(f"{cause}; add quotes if it is text")
             self._add(self._anchors[event.anchor])
 
     def _check_depth(self, depth: int) -> None:
@@ -163,7 +125,7 @@ class _Limits:
         parent = self._open[-1]
         is_key = parent.is_map and parent.children % 2 == 0
         # ruamel.yaml's own check passes over maps with a merge key.
-        if self._rules.is_for_kubectl and is_key and node.text is not None:
+        if is_key and node.text is not None:
             if node.text in parent.keys:
                 raise YamlError(f'the key "{node.text}" is repeated; join both into one')
             parent.keys.add(node.text)
@@ -171,9 +133,8 @@ class _Limits:
         parent.values += node.values
         parent.characters += node.characters
         parent.depth = max(parent.depth, node.depth + 1)
-        rules = self._rules
-        if parent.values > rules.values or parent.characters > rules.nbytes:
-            limits = f"{rules.values:,} values or {rules.nbytes >> 20} MiB"
+        if parent.values > MAX_VALUES or parent.characters > MAX_NBYTES:
+            limits = f"{MAX_VALUES:,} values or {MAX_NBYTES >> 20} MiB"
             raise YamlError(f"has more than {limits}, counting each alias anew")
 
 

@@ -383,11 +383,7 @@ def _check_exclusions(suspect: Suspect) -> None:
     if not suspect.is_certain:
         _check_opens(path, Reason.MALFORMED, f"a file that looks like {suspect.kind}")
         return
-    _check_whole(path, _without_numbers(path))
-
-
-def _check_whole(path: Path, title: str) -> None:
-    """Refuse a list that may have lost names. Outside the site it is called `title`."""
+    title = _without_numbers(path)
     _check_opens(path, Reason.MALFORMED, title)
     if flaw := find_damage(path):
         raise ExplainedError(Reason.MALFORMED, f"{title} {flaw.cause}", f"{path.name} {flaw.cause}", flaw.remedy)

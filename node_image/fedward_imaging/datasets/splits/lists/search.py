@@ -425,8 +425,7 @@ class _Search:
     def _is_prose(self, path: Path, text: str = "") -> bool:
         """Return whether a file is a README, a paper or a script, which never stops a site."""
         is_note = format_of(path) in PROSE_ENDINGS or path.name.lower().startswith("readme") or text.startswith("#!")
-        is_list = text and split_names.is_plain(title_of(path)) and split_names.mentions_split(title_of(path))
-        return is_note and not (is_list or self._is_own(path))
+        return is_note and not self._is_own(path)
 
     def _unreadable(self, path: Path) -> Iterator[Source]:
         """Yield a source for a file that cannot be read, if its name promises a split."""
