@@ -159,8 +159,9 @@ def test_masks_under_other_names_are_no_scans_and_no_reason_to_drop_the_labels(t
     for number, name in enumerate(NAMES):
         write(root / f"drawn/x{number}.png", (noise(name, (24, 32)) > 100).astype("u1"))
     assert sorted(case.name for case in all_cases(root)) == NAMES
-    with pytest.raises(InputError, match="matching mask"):
-        configured(root)
+    job = configured(root)
+    assert job.plan().data.format == "files"
+    assert "matching mask" in job.unknown_data[0]
 
 
 @pytest.mark.parametrize("with_masks", [0, 2])
@@ -228,8 +229,13 @@ def test_a_program_reads_scans_as_unlabelled_by_itself_only_if_no_site_has_label
 
 
 def test_a_forgotten_target_is_not_taken_for_a_job_without_labels(tmp_path):
-    with pytest.raises(InputError, match=r"(?s)--target.*data\.format=unlabelled"):
-        configured(pictures(tmp_path / "site", "{kind}/{name}.png"))
+    root = pictures(tmp_path / "site", "{kind}/{name}.png")
+    job = configured(root)
+    assert job.plan().data.format == "files"
+    assert "--target" in job.unknown_data[0]
+    assert "data.format=unlabelled" in job.unknown_data[-1]
+    with pytest.raises(RefusedError):
+        all_cases(root, format="files")
 
 
 @pytest.mark.parametrize("settings", [["model={network: {}}"], ["data.regions={liver: [liver]}"]])
