@@ -388,7 +388,7 @@ class Task:
         has_scored = (self._job.state / NOT_FINITE).exists()
         if is_small_group(1, self._job.min_cases) and not has_scored:
             detail = f"{cause}, so the hospital's minCases would withhold it; {remedy}"
-            raise RefusedError(Reason.BAD_METRICS, detail)
+            raise RefusedError(Reason.METRICS_UNCOUNTED, detail)
         (self._job.state / UNCOUNTED).write_text(remedy, encoding="utf-8")
         warnings.warn(f"{cause}, so a hospital would stop it; {remedy}", stacklevel=4)
 

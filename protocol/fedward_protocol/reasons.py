@@ -67,6 +67,7 @@ class Reason(StrEnum):
     MEMORY_LIMIT_TOO_LOW = "MemoryLimitTooLow"
     CACHE_TOO_SMALL = "CacheTooSmall"
     LOCAL_LAYERS_LOST = "LocalLayersLost"
+    METRICS_UNCOUNTED = "MetricsUncounted"
     TRAINING_FAILED = "TrainingFailed"
     # outcomes of a job
     QUORUM_LOST = "QuorumLost"
@@ -103,7 +104,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.TOO_LARGE: "the update is too large for this model",
     Reason.MALFORMED: "the message or file cannot be read",
     Reason.BAD_SAMPLE_COUNT: "the sample count is zero or above what the site announced",
-    Reason.BAD_METRICS: "the metrics are missing, too many, badly named, not finite, or without a number of cases",
+    Reason.BAD_METRICS: "the metrics are missing, too many, badly named or not finite",
     Reason.STORAGE_FULL: "no space left on the disk; free space to continue",
     Reason.FILTER_FAILED: "a privacy filter failed, so nothing was sent",
     Reason.BUDGET_SPENT: "the dataset's privacy budget is spent, or too little of it is left for this job",
@@ -129,6 +130,9 @@ _SENTENCES: dict[Reason, str] = {
     Reason.MEMORY_LIMIT_TOO_LOW: "the site's scans need more main memory than its trainer has",
     Reason.CACHE_TOO_SMALL: "the site's training scans need more disk space than its trainer has",
     Reason.LOCAL_LAYERS_LOST: "the site's own values of the tensors in model.local are lost",
+    Reason.METRICS_UNCOUNTED: (
+        "the program's metrics need a number of cases, such as federation.validation_cases = len(validation_set)"
+    ),
     Reason.TRAINING_FAILED: "local training failed",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",
     Reason.MASKS_LOST: "too few sites are left to unmask the round; the next attempt repeats it with the others",

@@ -380,15 +380,15 @@ def test_a_masked_run_gives_the_plain_mean_and_names_a_metric_that_is_nan_everyw
 
 
 @pytest.mark.parametrize(
-    ("cases", "min_cases", "state", "remedy"),
+    ("cases", "min_cases", "state", "code", "remedy"),
     [
-        (0, 5, "Failed", "federation.validation_cases = "),
-        (0, 0, "Completed", "federation.validation_cases = "),
-        (4, 5, "Completed", "data.validationFraction"),
+        (0, 5, "Failed", "MetricsUncounted", "federation.validation_cases = "),
+        (0, 0, "Completed", "MetricsUncounted", "federation.validation_cases = "),
+        (4, 5, "Completed", "BadMetrics", "data.validationFraction"),
     ],
 )
 @pytest.mark.thorough
-def test_a_run_says_why_a_hospital_would_not_release_the_scores(tmp_path, cases, min_cases, state, remedy):
+def test_a_run_says_why_a_hospital_would_not_release_the_scores(tmp_path, cases, min_cases, state, code, remedy):
     program = tmp_path / "train.py"
     program.write_text(SMALL.format(work="model['w'] += 1").replace("cases=5", f"cases={cases}"))
     documents(tmp_path, (), program)
@@ -397,7 +397,7 @@ def test_a_run_says_why_a_hospital_would_not_release_the_scores(tmp_path, cases,
     job = load_job(file, ("rounds.count=1", "evaluation.metric=accuracy", "model.script.entry=train.py"))
     result = run_local(job, tmp_path / "out", view=View())
     assert result.state == state
-    assert any(remedy in each.text for each in result.findings if each.code == "BadMetrics")
+    assert any(remedy in each.text for each in result.findings if each.code == code)
 
 
 def test_sites_write_into_their_own_folders_and_the_run_names_a_module_that_is_left_behind(tmp_path, monkeypatch):

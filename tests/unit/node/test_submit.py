@@ -261,7 +261,7 @@ def submit_metrics(metrics, **counts):
 def test_a_hospital_stops_a_metric_without_a_count_and_shows_the_line_to_write(at_hospital):
     with pytest.raises(RefusedError, match=r"federation\.validation_cases = ") as refused:
         submit_metrics({"dice": 0.5})
-    assert refused.value.reason == "BadMetrics"
+    assert refused.value.reason == "MetricsUncounted"
 
 
 @pytest.mark.parametrize(("metric", "counts"), [(0.5, {"validation_cases": 6}), ((3.0, 6), {})])

@@ -301,6 +301,14 @@ def test_the_clusters_messages_stay_at_the_hospital(changes):
     assert [each["reason"] for each in sent["conditions"]] == [each["reason"] for each in status["conditions"]]
 
 
+def test_the_hub_receives_the_line_that_counts_a_programs_cases():
+    terminated = {"exitCode": 4, "message": "MetricsUncounted: the metric of Smith"}
+    pods = [failed_pod(containerStatuses=[{"name": "trainer", "state": {"terminated": terminated}}])]
+    sent = status_for_hub(status_of(replace(SEEN, trainer=replace(JOB, failed=("PodFailurePolicy", "")), pods=pods)), 1)
+    assert "federation.validation_cases = " in sent["message"]
+    assert "Smith" not in str(sent)
+
+
 def test_the_hub_receives_why_the_policy_rejects_a_job():
     status = status_of(replace(SEEN, verdict=Rejected("TooManyGpus", "the site allocates 1")))
     assert status_for_hub(status, 1)["message"] == "the site allocates 1"
