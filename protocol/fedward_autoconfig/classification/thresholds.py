@@ -13,6 +13,7 @@ from fedward_autoconfig.classification.class_counts import pooled_cases
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
 from fedward_autoconfig.spec.draft import Draft
 from fedward_protocol.classifier import rounds_per_penalty
+from fedward_protocol.plan import Data
 
 _MAX_UNCOUNTED = 0.1
 """A share is known if the sites that count no classes could enlarge the rarer class by at most this fraction."""
@@ -28,19 +29,27 @@ def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
         return  # everyone with the model sees its threshold, and no noise covers the numbers behind it
     if not _follows_pooled_shares(draft):
         return
-    if any(site.statistics is None for site in draft.site_sizes):
-        return  # a site trains on classes that it has not counted for the hub
+    # Without validation patients the threshold would be 0.5, so even the share at some of the sites is better.
+    accepts_estimate = _lacks_validation(draft)
     shares = {}
     for target in draft.get("data.targets"):
         if len(target["classes"]) != 2 or target.get("threshold") is not None:
             continue
         cases = pooled_cases(draft, pool, target)
         uncounted = sum(site.cases for site in pool.sites.values() if site.target(target["name"]) is None)
-        if min(cases) > 0 and uncounted <= _MAX_UNCOUNTED * min(cases):
+        if min(cases) > 0 and (accepts_estimate or uncounted <= _MAX_UNCOUNTED * min(cases)):
             shares[target["name"]] = threshold_for(*cases)
     if shares:
         reason = "the positive class's share of the cases; set it to {} to let the validation patients choose"
         draft.choose("data.positiveShares", shares, reason)
+
+
+def _lacks_validation(draft: Draft) -> bool:
+    """Return whether every training site is known to be too small to report validation scores."""
+    data = Data.model_validate(draft.get("data"))
+    return bool(draft.site_sizes) and all(
+        site.sizes(data).validation < site.smallest_group for site in draft.site_sizes
+    )
 
 
 def _follows_pooled_shares(draft: Draft) -> bool:

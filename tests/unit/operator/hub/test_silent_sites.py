@@ -10,6 +10,7 @@ from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator.conditions import find
 from fedward_protocol.datasets.inspection import pack_statistics
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 
 PRIVATE = {"differentialPrivacy": {"targetEpsilon": 1}}
@@ -88,6 +89,15 @@ async def test_classes_are_never_chosen_without_a_silent_site():
     classes = ("benign", "cyst", "malignant")
     plan, _ = await submit(others, data={"targets": [{"name": "diagnosis", "classes": classes}]})
     assert plan.data.targets[0].classes == classes
+
+
+@pytest.mark.parametrize(("east", "shares"), [(40, {"diagnosis": 0.25}), (400, None)])
+async def test_a_threshold_follows_the_other_sites_if_no_validation_can_choose_it(east, shares):
+    counts = [{"name": "benign", "cases": 30}, {"name": "malignant", "cases": 10}]
+    small = hospital(cases=40, patients=40).model_dump() | {"targets": [{"name": "diagnosis", "classes": counts}]}
+    data = {"targets": [{"name": "diagnosis", "classes": ["benign", "malignant"]}]}
+    plan, _ = await submit(sharing(Statistics.model_validate(small)), auto={"patients": {"east": east}}, data=data)
+    assert plan.data.positive_shares == shares
 
 
 async def test_regions_must_be_named_for_a_silent_site_that_is_too_old_to_check_them():
