@@ -270,8 +270,10 @@ def _new_splits(
     drawn = [
         DrawnPatient(each.named.patient, group, split) for each, group, split in zip(cases, groups, splits, strict=True)
     ]
+    # Where the program's own split cannot be kept, the one that replaces it is fitted.
+    kept = _declared_by_group(groups, declared, proposed, set(compress(groups, are_usable)))
     is_program = not job.plan["model"].get("network")
-    moves = fit_split(drawn, {*declared, *proposed}, data, job.min_cases, settings.seed, is_program=is_program)
+    moves = fit_split(drawn, {*declared, *kept}, data, job.min_cases, settings.seed, is_program=is_program)
     return [
         split if split == Split.UNUSED else moves.get(group, split) for group, split in zip(groups, splits, strict=True)
     ]

@@ -62,7 +62,7 @@ class JobFile:
         configuration: The settings that were chosen in place of `model.auto`, if any were.
         site_data: The statistics and findings of the sites' data; None if the data were not read yet.
         earlier: What is known about the weights of `model.initial`.
-        earlier_split: The same for a program, which inherits nothing else than whether its split is fitted.
+        earlier_split: The same for a program or bundle, which inherits only whether its split is fitted.
         inherited: The fields that the job has taken from `model.initial`.
         before_inheriting: The job's spec without those fields; None if it has taken none.
         begun: The run that the job resumes, whose plan supplies all that the job does not set.

@@ -156,7 +156,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
     from fedward_cli.folders.trained_model import earlier_model, has_cohorts, lineage_of, ordered_targets_of
 
     loaded = replace(loaded, ancestors=lineage_of(weights), has_earlier_cohorts=has_cohorts(weights))
-    if loaded.job.spec.model.script:
+    if not loaded.job.spec.built_in_task:
         loaded = replace(loaded, earlier_split=earlier_model(weights))
     earlier = earlier_model(weights) if loaded.job.spec.built_in_task else None
     if earlier:

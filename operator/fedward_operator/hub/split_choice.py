@@ -94,8 +94,6 @@ def choose_fitted_split(
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Return the job with `data.fitSplit` and the reason for it, or else the unchanged job and no choice."""
     spec = job.spec
-    if spec.model.bundle:
-        return job, ()  # it brings its own lists of cases
     if spec.data.fit_split is not None:
         return job, ()
     if spec.data.fold:

@@ -195,7 +195,6 @@ class Data(Frozen):
                 "grows or trains, but a program keeps a validation. Folds and declared splits stay. New jobs get it "
                 "unless they continue a model without it"
             ),
-            AppliesTo(bundles=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

@@ -414,7 +414,7 @@ spec:
                     type: boolean
                     description: 'Hold out no drawn group that is too small to be scored under a site''s minCases: it grows
                       or trains, but a program keeps a validation. Folds and declared splits stay. New jobs get it unless
-                      they continue a model without it. Your own MONAI bundle ignores it'
+                      they continue a model without it'
                   decisionWeights:
                     type: object
                     description: 'For a target with more than two classes, a weight for each class; 1 where left out. The

@@ -157,6 +157,18 @@ def test_the_baselines_test_the_patients_of_the_federation(root, tmp_path):
     assert tested == [tested[0]] * 4
 
 
+def test_a_bundle_is_fitted_but_not_beside_baselines_that_cannot_be(root, tmp_path):
+    (root / "bundle/configs").mkdir(parents=True)
+    (root / "bundle/configs/train.json").write_text("{}")
+    job = Request(root / "bundle", [f"north={root / 'north'}"], rounds=1).job()
+    job = replace(job, policies=job_at(root, ["north"]).policies)
+    assert job.plan().data.fits_split
+
+    design = Design(job, tmp_path / "out", job.plan, has_own_policies=True)
+    (federated,) = design.trainings(choose_variants(None, {}, ["federated"]), 1)
+    assert design.job_of(federated).job.spec.data.fit_split is False
+
+
 def test_a_comparison_that_began_without_a_fitted_split_keeps_its_patients(root, tmp_path):
     job = job_at(root, ["north"])
     plan = configure_job(job, print).plan()

@@ -149,6 +149,16 @@ def test_a_programs_validation_grows_or_stays(tmp_path, patients, changes, expec
     assert split_sizes(patients, plan.data, 5, is_program=True) == SplitSizes(*expected)
 
 
+@pytest.mark.parametrize(("validated", "expected"), [(["case16", "case17"], 2), (["case00", "case17"], 5)])
+def test_a_bundles_validation_is_fitted_only_if_it_is_drawn_anew(tmp_path, validated, expected):
+    plan = plan_of_program(test_fraction=None)
+    root = nnunet(tmp_path, [*NAMES, "case16", "case17"])
+    job = Job(plan.model_dump(mode="json", by_alias=True), SITE, (root,), root, min_cases=5)
+    names = [*NAMES, *validated]
+    splits = place(names, names, job, ["training"] * len(NAMES) + ["validation"] * 2).splits
+    assert len({name for name, split in zip(names, splits, strict=True) if split == "validation"}) == expected
+
+
 def test_a_program_gets_the_same_split_from_cases_as_from_split(tmp_path):
     root = nnunet(tmp_path, NAMES)
     plan = plan_of_program()

@@ -206,7 +206,9 @@ def explicit_plan(model, versions=(), earlier=None):
     return resolve(job, {"north": {}}, {"train.py": ""}, "example.org")
 
 
-@pytest.mark.parametrize("model", [{"script": {"configMap": "code"}}, {"network": {}}])
+@pytest.mark.parametrize(
+    "model", [{"script": {"configMap": "code"}}, {"bundle": {"configMap": "code"}}, {"network": {}}]
+)
 @pytest.mark.parametrize(("version", "is_fitted"), [("0.14.0", True), ("", True), ("0.13.0", False)])
 def test_every_new_job_is_fitted_and_a_continued_one_as_the_earlier(model, version, is_fitted):
     first = explicit_plan(model, [version])
