@@ -1,6 +1,6 @@
 # A job without settings: network, patch, normalisation and rounds follow from the sites' statistics.
 #
-# On a cluster, each hospital sets `share: statistics` for the dataset in its policy:
+# On a cluster, at least one hospital sets `share: statistics` for the dataset in its policy:
 #   kubectl apply -f examples/automatic.yaml
 #   kubectl describe fjob automatic -n research      # each choice with its reason
 # On this machine:

@@ -1,6 +1,6 @@
 # Classification without code: predict the column `diagnosis` of each site's labels.csv.
 #
-# On a cluster, each hospital sets `share: statistics` for the dataset in its policy. No GPU is needed:
+# On a cluster, list the classes below unless every hospital sets `share: statistics`. No GPU is needed:
 #   kubectl apply -f examples/diagnosis.yaml
 # On this machine:
 #   fedward run examples/diagnosis.yaml --site north=sites/north --site south=sites/south
