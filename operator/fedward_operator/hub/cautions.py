@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from fedward_autoconfig.classification.convergence import short_fit_warning
 from fedward_autoconfig.duration import short_deadline_warning
 from fedward_autoconfig.inheritance import contradictions
 from fedward_autoconfig.inputs.channels import unused_channels
@@ -42,6 +43,7 @@ def cautions(
         warnings += rules_of(task).initial_cautions(plan)
     warnings += _nobody_held_out(plan, earlier.plan) if earlier else ()
     warnings += _test_left_out(plan, earlier.plan) if earlier else ()
+    warnings += short_fit_warning(plan)
     known = list(sites)
     if "auto" not in given.get("model", {}):
         return warnings

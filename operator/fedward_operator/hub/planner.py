@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
-from fedward_autoconfig.inputs.silent_sites import PATIENTS
 from fedward_autoconfig.segmentation.healthy_cohorts import lack_of_findings
 from fedward_autoconfig.spec.capabilities import Capabilities
 from fedward_autoconfig.spec.earlier import EarlierModel
@@ -264,7 +263,7 @@ class Planner:
             files["outlook.json"] = json.dumps(rows)
         warnings = (*outlook.warnings(), *cautions(given, plan, earlier, shared.statistics.values()), *mismatches)
         doubts = [each.text for each in warnings]
-        doubts += [each.warning.text for each in choices if each.warning and each.field == PATIENTS]
+        doubts += [each.warning.text for each in choices if each.warning]
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
         if doubts:

@@ -8,6 +8,12 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig.classification.class_shares import equalising_steps
+from fedward_autoconfig.classification.convergence import (
+    ROUNDS_PER_PENALTY,
+    ROUNDS_TO_CONVERGE,
+    is_cut_short,
+    needed_per_penalty,
+)
 from fedward_autoconfig.classification.decision_weights import choose_decision_weights
 from fedward_autoconfig.classification.picture_size import (
     LESION_SIDES,
@@ -69,10 +75,6 @@ multi-level features, the penalties grow like the number of features.
 """
 _MAX_PENALTY = 1000
 """The limit of `training.penalties`, which only a few cases reach."""
-_ROUNDS_PER_PENALTY = 20
-"""The rounds that a penalty needs if the fit continues from that of a stronger one."""
-_ROUNDS_TO_CONVERGE = 60
-"""The rounds in which a linear head converges from zero. The biases of rare classes are the last to settle."""
 _MAX_HEAD_BYTES = 50e6
 """The largest multi-level head that is chosen, with its solver's memory. It travels both ways in every round."""
 
@@ -111,7 +113,8 @@ def configure_classification(draft: Draft, pool: CombinedStatistics, memory_gib:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
     """
     choose_classes(draft, pool)
-    if not _is_cut_short(draft):  # weights would turn unfitted probabilities into rare diagnoses
+    # Weights would turn unfitted probabilities into rare diagnoses.
+    if not is_cut_short(draft.get("rounds.count"), draft.get("training.penalties")):
         choose_decision_weights(draft, pool)
     channels = _choose_channels(draft, pool)
     samples = draft.training_samples(pool.sites.values())
@@ -327,10 +330,10 @@ def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int
         unit = "patients"
         samples = [estimate_training(site.patients, draft.held_out) for site in pool.sites.values()]
     given_rounds = draft.get("rounds.count")
-    if given_rounds and given_rounds < _ROUNDS_TO_CONVERGE and not draft.get("training.penalties"):
+    if given_rounds and given_rounds < ROUNDS_TO_CONVERGE and not draft.get("training.penalties"):
         given_rounds = _lengthen_fit(draft, given_rounds)
-    count = min(_PENALTIES, given_rounds // _ROUNDS_PER_PENALTY) if given_rounds else _PENALTIES
-    if middle_stage(count) * _ROUNDS_PER_PENALTY < _ROUNDS_TO_CONVERGE:
+    count = min(_PENALTIES, given_rounds // ROUNDS_PER_PENALTY) if given_rounds else _PENALTIES
+    if middle_stage(count) * ROUNDS_PER_PENALTY < ROUNDS_TO_CONVERGE:
         count = 1  # the middle penalty would not converge, and it is final if no validation score selects another
     reason = f"L2 penalties to try for about {sum(samples):,} training {unit}; validation selects the best"
     widening = _case_features(draft) / _case_features(draft, multi_level=False)
@@ -338,7 +341,7 @@ def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int
     strongest = round(2 * math.log10(scale)) - (_PENALTIES - count) // 2
     penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
     penalties = draft.choose("training.penalties", penalties, reason)
-    needed = max(_ROUNDS_PER_PENALTY, math.ceil(_ROUNDS_TO_CONVERGE / middle_stage(len(penalties))))
+    needed = needed_per_penalty(penalties)
     reason = f"{needed} rounds per penalty match a fit on pooled data; each round sends one gradient"
     rounds = draft.choose("rounds.count", needed * len(penalties), reason)
     stage_rounds = rounds_per_penalty(rounds, penalties)
@@ -351,27 +354,15 @@ def _choose_exact_head(draft: Draft, pool: CombinedStatistics, samples: list[int
     patient_rounds = max(2 * stage_rounds, FIRST_STEP)
     patience = max(2, math.ceil(patient_rounds / every))
     draft.choose("rounds.patience", patience, "training stops early once two penalties in a row bring no improvement")
-    if _is_cut_short(draft):
-        statement = f"the linear head may not converge in {rounds} rounds, so its decisions can be far off"
-        draft.warn("rounds.patience", doubt(statement, f"set rounds.count to {needed * len(penalties)}"))
 
 
 def _lengthen_fit(draft: Draft, given_rounds: int) -> int:
     """Raise `rounds.count` to what a linear head needs, and return it. Its rounds take no time beside its features."""
     reason = f"a linear head does not converge in the {given_rounds} rounds that were given"
-    draft.overwrite("rounds.count", _ROUNDS_TO_CONVERGE, reason)
-    statement = f"the job takes {_ROUNDS_TO_CONVERGE} short rounds, because {reason}"
+    draft.overwrite("rounds.count", ROUNDS_TO_CONVERGE, reason)
+    statement = f"the job takes {ROUNDS_TO_CONVERGE} short rounds, because {reason}"
     draft.warn("rounds.count", doubt(statement, "to stop sooner all the same, also set training.penalties"))
-    return _ROUNDS_TO_CONVERGE
-
-
-def _is_cut_short(draft: Draft) -> bool:
-    """Return whether the job's own penalties and rounds end the fit of a linear head before it converges."""
-    penalties = draft.get("training.penalties")
-    rounds = draft.get("rounds.count")
-    if not (penalties and rounds):
-        return False
-    return bool(middle_stage(len(penalties)) * rounds_per_penalty(rounds, penalties) < _ROUNDS_TO_CONVERGE)
+    return ROUNDS_TO_CONVERGE
 
 
 def _choose_private_head(draft: Draft, samples: list[int]) -> None:

@@ -100,6 +100,33 @@ async def test_a_threshold_follows_the_other_sites_if_no_validation_can_choose_i
     assert plan.data.positive_shares == shares
 
 
+@pytest.mark.parametrize(
+    ("changes", "warning"),
+    [
+        ({"model": {"auto": {}}}, "takes 60 short rounds"),
+        ({"model": {"auto": {}}, "training": {"penalties": [1]}}, "rounds.count to 60"),
+        (
+            {
+                "model": {"network": {"name": "DINOv2", "pretrained": "facebook/dinov2-small"}},
+                "training": {"penalties": [1], "patch": [224, 224]},
+            },
+            "rounds.count to 60",
+        ),
+    ],
+)
+async def test_the_hub_warns_of_too_few_rounds_for_a_linear_head(changes, warning):
+    hub = Hub()
+    for site in SITES:
+        join(hub, site, sharing(hospital()), datasets=["brats"])
+    data = {
+        "dataset": "brats",
+        "modalities": ["image"],
+        "targets": [{"name": "diagnosis", "classes": ["benign", "malignant"]}],
+    }
+    await settle(hub, spec(data=data, rounds={"count": 5}, **changes))
+    assert warning in find(hub.api.status["conditions"], "SettingsChecked")["message"]
+
+
 async def test_regions_must_be_named_for_a_silent_site_that_is_too_old_to_check_them():
     _, status = await submit(SHARING, version="0.13.0")
     assert asked_fields(status) == {"data.regions"}
