@@ -126,7 +126,7 @@ async def test_the_effort_is_full_only_if_every_trainer_gets_a_gpu():
 async def test_a_condition_shows_differences_between_sites(hub):
     for site in SITES:
         join(hub, site, sharing(statistics(labels=3 if site == "east" else 2)))
-    await settle(hub, spec())
+    await settle(hub, spec(data={"dataset": "brats", "regions": {"organ": [statistics().labels[0].name]}}))
     assert "LabelsDiffer" in find(hub.api.status["conditions"], "DatasetsValid")["message"]
     assert hub.api.status["dataWarnings"] == [{"code": "LabelsDiffer", "sites": sorted(set(SITES) - {"east"})}]
 
