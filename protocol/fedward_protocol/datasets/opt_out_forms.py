@@ -14,13 +14,21 @@ from dataclasses import dataclass, field
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import Named, plain_path
 from fedward_protocol.datasets.opt_out_matching import DATE, Doubt, Matches, name_parts, places_of, without_ending
-from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, Line, UnreadableOptOutsError
+from fedward_protocol.datasets.opt_outs import ABOUT_CONSENT, SHORT_NUMBER, Line, UnreadableOptOutsError
 
 _ABSENT = "absent"
 """The remark by which a hospital confirms that a line means nobody in the dataset."""
 _PIECE = re.compile(r"\d+|[^\W\d_]+")
 _RANDOM_CODE = re.compile(r"\d[^\W\d_]+\d+[^\W\d_]")
 """Matches the letters among the digits of a hash, whose places differ from one patient to the next."""
+_UID = re.compile(r"\d+(?:\.\d+){4,}|2\.25\.\d{20,}")
+_NO_PATIENTS_NUMBER = re.compile(
+    _UID.pattern + r"|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|(?<!\d)(?:19|20)\d\d[01]\d[0-3]\d(?!\d)",
+    re.IGNORECASE,
+)
+"""Matches a UID, a UUID or a date in a name. Their digits may be as many as those of a hospital's numbers."""
+_HEADING = re.compile(r"patient|pseudonym|(?<![a-z])id(?![a-z])", re.IGNORECASE)
+_YEAR = re.compile(r"\b20\d\d\b")
 _MIN_NAMES_OF_WORD = 3
 """A word belongs to a form if all of its names have it, and they are at least this many."""
 
@@ -43,19 +51,32 @@ def check_numbering(matches: Matches, cases: Iterable[Named], unsettled: Iterabl
     for verdict in matches.verdicts:
         by_file[verdict.line.file].append(verdict.line)
     titles = {first for first, *rest in by_file.values() if rest and _may_be_title(first)}
+    cases = list(cases)
     forms = list(map(_Forms, _names_by_kind(cases)))
+    numbers = _Forms(_numbers_of({case.patients[0] for case in cases}))
+
+    def has_known_form(line: Line) -> bool:
+        # A bare number fits the patient who has it in their name.
+        bare = [word for word in DATE.sub("", line.name).split() if word.isdecimal()]
+        if len(bare) == 1 and numbers.include(bare[0]):
+            return True
+        return any(kind.include(name) for kind in forms for name in _names_in(line))
+
     doubtful = [line for line in unmatched - titles if _ABSENT not in map(caseless, line.others)]
-    foreign = [line for line in doubtful if not any(kind.include(name) for kind in forms for name in _names_in(line))]
-    if foreign:
+    if foreign := [line for line in doubtful if not has_known_form(line)]:
         raise UnreadableOptOutsError(
             f"{places_of(foreign)}: no name in the dataset has this form, so the patient may be there under another",
-            f'write the name as the dataset has it, or end the line with ", {_ABSENT}" if the patient is not there',
+            f'write the name as the dataset has it, end the line with ", {_ABSENT}" if the patient is not there, or '
+            "start it with # if it names nobody",
         )
 
 
 def _may_be_title(line: Line) -> bool:
+    """Return whether a list's first line says what the list is. Other words may be a person's name."""
     # A line below a header has a role.
-    return line.role is None and not re.search(r"\d", DATE.sub("", line.text))
+    if line.role is not None or re.search(r"\d", _YEAR.sub("", DATE.sub("", line.text))):
+        return False
+    return bool(ABOUT_CONSENT.search(line.name) or _HEADING.search(line.name))
 
 
 @dataclass(slots=True)
@@ -93,21 +114,27 @@ class _Forms:
 
     def __init__(self, names: Collection[str]) -> None:
         self._outlines = set(map(_outline, names))
-        self._outlines_of_codes = {_outline(name) for name in names if _RANDOM_CODE.search(name)}
-        prefixes = {re.split(r"\d", caseless(name))[0] for name in names if name}
-        shortest = min(prefixes, key=len, default="")
-        self._prefix = shortest if all(prefix.startswith(shortest) for prefix in prefixes) else ""
+        codes = list(filter(_RANDOM_CODE.search, names))
+        self._outlines_of_codes = set(map(_outline, codes))
+        self._are_codes = _are_codes(names)
+        self._prefix = _common_prefix(codes if self._are_codes else names)
+        self._has_uids = any(map(_UID.search, names))
         self._by_order: dict[tuple[bool, ...], _Form] = defaultdict(_Form)
         for pieces in set(map(_pieces, names)) - {()}:
             self._by_order[_order(pieces)].add(pieces)
 
     def include(self, name: str) -> bool:
+        if self._has_uids and _UID.search(name):  # each scanner has its own lengths
+            return True
+        has_prefix = bool(self._prefix) and caseless(name).startswith(self._prefix)
+        # Among many hashes, some have their letters and digits where a hospital's number has.
+        if self._are_codes and self._prefix and not has_prefix:
+            return False
         pieces = _pieces(name)
         form = self._by_order.get(_order(pieces))
         if form is not None and form.includes(pieces):
             return True
         # A code may have letters where the others have digits, as FGA60K has beside FG5962.
-        has_prefix = bool(self._prefix) and caseless(name).startswith(self._prefix)
         return _outline(name) in (self._outlines if has_prefix else self._outlines_of_codes)
 
 
@@ -129,9 +156,34 @@ def _names_by_kind(cases: Iterable[Named]) -> Iterator[set[str]]:
     folders = {folder for folder, own in in_folder.items() if len(own) == 1 or re.search(r"\d", folder)}
     for kind in (patients, names - patients, files, folders):
         yield kind
-        yield {part for name in kind for part in name_parts(name)}
-    # A bare number fits the patient who has it in their name.
-    yield {max(re.findall(r"\d+", patient), key=len, default="") for patient in patients}
+        yield {part for name in kind for part in _parts_of(name)}
+
+
+def _parts_of(name: str) -> Iterator[str]:
+    """Yield the parts of a name by which a hospital may list its patient."""
+    wholes = _NO_PATIENTS_NUMBER.findall(name)
+    for part in name_parts(name):
+        # A number at the start is the patient's, even if it looks like a date.
+        if not any(part in whole for whole in wholes) or (part in wholes and name.startswith(part)):
+            yield part
+
+
+def _numbers_of(patients: Collection[str]) -> set[str]:
+    """Return the number in each patient's name."""
+    if _are_codes(patients):
+        return set()
+    return {max(re.findall(r"\d+", _NO_PATIENTS_NUMBER.sub("", each)), key=len, default="") for each in patients}
+
+
+def _common_prefix(names: Iterable[str]) -> str:
+    """Return the text before a name's first digit with which all names begin; "" if there is none."""
+    prefixes = {re.split(r"\d", caseless(name))[0] for name in names if name}
+    shortest = min(prefixes, key=len, default="")
+    return shortest if all(prefix.startswith(shortest) for prefix in prefixes) else ""
+
+
+def _are_codes(names: Collection[str]) -> bool:
+    return 2 * sum(bool(_RANDOM_CODE.search(name)) for name in names) > len(names)
 
 
 def _names_in(line: Line) -> list[str]:

@@ -36,7 +36,7 @@ _ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPE
 _DELIMITERS = "\t;|,"
 """The characters that can separate a line's cells, in order of preference."""
 _MAX_LINE_LENGTH = 1 << 17
-_CONSENT = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|consent|einwillig", re.IGNORECASE)
+ABOUT_CONSENT = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|consent|einwillig", re.IGNORECASE)
 _YES_OR_NO = re.compile(r"y(es)?|no?|true|false|[01x]|ja|nein|wahr|falsch|", re.IGNORECASE)
 
 
@@ -236,6 +236,6 @@ def _refuse_table_of_answers(file: str, header: Sequence[str], rows: Sequence[Se
     """
     for column, heading in enumerate(header):
         answers = {row[column].casefold() if column < len(row) else "" for row in rows}
-        if _CONSENT.search(heading) and len(answers) > 1 and all(map(_YES_OR_NO.fullmatch, answers)):
+        if ABOUT_CONSENT.search(heading) and len(answers) > 1 and all(map(_YES_OR_NO.fullmatch, answers)):
             detail = f"{file} says in column {column + 1} that only some of its patients have opted out"
             raise UnreadableOptOutsError(detail, "list only those")
