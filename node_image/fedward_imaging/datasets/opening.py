@@ -32,7 +32,12 @@ from fedward_imaging.datasets.reading.common_grid import declared_grid_channel
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.snapshot import Snapshot
 from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
-from fedward_imaging.datasets.splits.patients import group_cases, has_declared_patient, with_common_patients
+from fedward_imaging.datasets.splits.patients import (
+    case_patients,
+    group_cases,
+    has_declared_patient,
+    with_common_patients,
+)
 from fedward_imaging.datasets.splits.unknown_patients import with_left_out_notice
 from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.progress import phase
@@ -41,6 +46,7 @@ from fedward_protocol.datasets.pools import is_pool
 from fedward_protocol.findings import SiteFinding
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.splits import Split
 from fedward_protocol.tasks import task_of_job
 
 # This includes what other packages need from the modules that only this package may import.
@@ -94,10 +100,6 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
     if has_opt_outs and declared.has_unread_patients:
         detail = 'has "patients" in a form that is not read, so an opt-out could miss scans'
         raise invalid(detail, 'write them as {"CASE": "PATIENT"}, or rename the file if only a program needs it')
-    declares_patients = declared.describes_patients or declared.has_patient_table
-    # An opt-out must take the whole patient, whichever table or folder gives that.
-    if not (declares_patients or has_opt_outs or declared.has_exclusions or declared.has_damaged_classes):
-        return None
     try:
         table = declared.record_in(find_unlabelled(snapshot, declared.foreign))
     except RefusedError:
@@ -106,6 +108,12 @@ def open_without_labels(root: Path, selection: Selection) -> Dataset | None:
         return None  # the table may be the program's own
     dataset = Dataset(table, selection)
     if declared.has_damaged_classes or any(case.patient for case in table.cases):
+        return dataset
+    if len(set(case_patients(table, selection.data))) < len(table.cases):
+        return dataset
+    # A folder such as test/ is left to the program, because its scans may have no labels.
+    pairs = zip(table.cases, splits_of_folders(root, table.cases), strict=True)
+    if any(case.split not in (Split.UNDECIDED, Split.TRAINING, of_folder) for case, of_folder in pairs):
         return dataset
     if any(unread.cases for unread in dataset.unread_declarations()):
         # The program is stopped if it lists one of these cases.

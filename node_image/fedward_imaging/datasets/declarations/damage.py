@@ -72,24 +72,20 @@ class DeclaredFiles:
 
     Attributes:
         describes_patients: dataset.json declares patients, or names a table that has them.
-        has_patient_table: A table of labels has a column of patients.
         foreign: The files that are named like a declaration, cannot be read as one, and declare no patient or split.
         has_damaged_classes: One of the `foreign` files may be a table of classes with a mistake.
         split_fault: The error for a list of a split that cannot be opened.
         unopened: The other tables and lists that cannot be opened, each with the cause.
         table_fault: The error of one of them that would have been searched for patients.
-        has_exclusions: A file is named like a list of excluded cases.
         has_unread_patients: A `foreign` dataset.json relates scans to patients in a form that is not read.
     """
 
     describes_patients: bool = False
-    has_patient_table: bool = False
     foreign: tuple[Path, ...] = ()
     has_damaged_classes: bool = False
     split_fault: RefusedError | None = None
     unopened: tuple[tuple[Path, str], ...] = ()
     table_fault: RefusedError | None = None
-    has_exclusions: bool = False
     has_unread_patients: bool = False
 
     def record_in(self, table: CaseTable) -> CaseTable:
@@ -272,7 +268,7 @@ def _with_label_tables(
     for path in named_tables(files):
         _check_table_opens(snapshot, path)
         try:
-            headings = table_in(snapshot, path, list(description.columns.values())).columns
+            table_in(snapshot, path, list(description.columns.values()))
         except TableError as error:
             # A stray quote can hide the header from the parser.
             headings = tuple(dict.fromkeys([*error.columns, *first_cells(path)]))
@@ -280,8 +276,6 @@ def _with_label_tables(
                 raise
             has_classes = found.has_damaged_classes or any(map(columns.is_key, headings))
             found = replace(found, foreign=(*found.foreign, path), has_damaged_classes=has_classes)
-        if columns.has_patient_column(headings):
-            found = replace(found, has_patient_table=True)
     return found
 
 
@@ -314,7 +308,6 @@ def _with_unopened_lists(
     for path in _lists_among(snapshot.root, files):
         if (suspect := suspect_of(path)) and suspect.kind is Kind.EXCLUSIONS:
             _check_exclusions(suspect)
-            found = replace(found, has_exclusions=True)
         cause = "" if snapshot.has_read(path) else why_unopened(path)
         if not cause:
             _check_size(path)

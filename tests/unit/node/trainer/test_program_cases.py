@@ -458,6 +458,40 @@ def test_a_script_that_opens_its_files_runs_if_folders_show_the_split_and_their_
     assert counts == {"patients": 6, "cases": 14, "most_cases": [4, 2, 2]}
 
 
+def with_own_labels(data, names=NAMES):
+    """Return a folder of scans whose labels only a program can read."""
+    root = data.with_name("boxes")
+    for scan, name in zip(files(data), names, strict=True):
+        write_file(root / f"images/{name}.png", scan.read_bytes())
+        write_file(root / f"labels/{name}.txt", b"0 0.5 0.5 0.1 0.1")
+    return root
+
+
+@pytest.mark.parametrize(
+    ("file", "lines"),
+    [
+        ("test.txt", NAMES[:2]),
+        ("meta.csv", ["image,split", *(f"{name}.png,{'test' if name in NAMES[:2] else 'train'}" for name in NAMES)]),
+    ],
+)
+def test_a_declared_split_binds_a_program_whose_labels_fedward_cannot_read(data, file, lines):
+    root = with_own_labels(data)
+    assert next(iter(script_at(root))).round == 1
+    (root / file).write_text("\n".join(lines))
+    with pytest.raises(RefusedError, match="split holds out"):
+        next(iter(script_at(root)))
+    assert names_in(WAYS["paths"](root))["test"] == NAMES[:2]
+
+
+@pytest.mark.parametrize("has_table", [False, True])
+def test_patients_are_counted_for_a_program_whose_labels_fedward_cannot_read(data, has_table):
+    root = with_own_labels(data, NAMES if has_table else [f"sub-0{at % 2}_slice-{at}" for at in range(16)])
+    if has_table:
+        rows = (f"{name}.png,P{at % 2}" for at, name in enumerate(NAMES))
+        (root / "patients.csv").write_text("\n".join(["image,patient", *rows]))
+    assert check_own_loader(job_at(root))["patients"] == 2
+
+
 @pytest.mark.parametrize("way", [*WAYS, "own loader"])
 @pytest.mark.parametrize(("line", "stops"), [("MRN7730412", True), ("P499", False), ("MRN7730412, absent", False)])
 def test_an_opt_out_in_another_numbering_stops_every_program(data, way, line, stops):
