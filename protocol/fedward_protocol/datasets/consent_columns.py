@@ -42,7 +42,12 @@ _YES = re.compile(
     re.IGNORECASE,
 )
 _NO = re.compile(r"no?|none|false|0([.,]0)?|nein|falsch|-|", re.IGNORECASE)
-_PLAIN_NO = re.compile(r"no|false|nein|falsch|refused|declined|denied|withdrawn|revoked", re.IGNORECASE)
+_PLAIN_NO = re.compile(
+    r"no|false|nein|falsch|(consent )?(refused|declined|denied|revoked)|abgelehnt|verweigert"
+    rf"|(not|nicht) (given|granted|signed|obtained|consented|erteilt)|({_REFUSAL.pattern})\w*",
+    re.IGNORECASE,
+)
+_SHORT_NO = re.compile(r"n|0([.,]0)?", re.IGNORECASE)
 _REPAIR = "repair or restore the file"
 _ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPECIFIC)
 _HEAD_NBYTES = 1 << 14
@@ -168,7 +173,7 @@ def dissent_in(rows: Sequence[NumberedRow], *, is_named: bool = False) -> str | 
     first_line, header = max(_top(rows), key=_rank_as_header, default=(0, ()))
     if is_named and not any(map(_answer_of_consent, header)):
         # The heading "No" of a column of numbers is no refusal.
-        lines = (line for line, cells in rows if not any(map(_is_key, cells)) and any(map(_is_plain_no, cells)))
+        lines = (line for line, cells in rows if not any(map(_is_key, cells)) and _has_plain_no(cells))
         return next((f"is named for consent, and line {line} may refuse it" for line in lines), None)
     below = [
         (line, cells) for line, cells in rows if line > first_line and any(map(plain_cell, cells)) and cells != header
@@ -184,8 +189,11 @@ def dissent_in(rows: Sequence[NumberedRow], *, is_named: bool = False) -> str | 
     return None
 
 
-def _is_plain_no(cell: str) -> bool:
-    return bool(_PLAIN_NO.fullmatch(plain_cell(cell)))
+def _has_plain_no(cells: Sequence[str]) -> bool:
+    filled = list(filter(None, map(plain_cell, cells)))
+    # Among further columns, a 0 may be any count or class.
+    is_only_answer = len(filled) == 2 and bool(_SHORT_NO.fullmatch(filled[1]))
+    return is_only_answer or any(map(_PLAIN_NO.fullmatch, filled))
 
 
 def _has_shifted_refusal(cells: Sequence[str], column: int, width: int, consenting: re.Pattern[str]) -> bool:
