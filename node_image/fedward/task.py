@@ -19,7 +19,7 @@ from fedward.job_file import Job
 from fedward.models import Arrays, Model, unwrapped
 from fedward.scores import Scores
 from fedward.splits import is_external
-from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.small_groups import count_covering, is_small_group
 from fedward_protocol.plan import MOST_METRICS, Plan, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -366,12 +366,18 @@ class Task:
                 not_finite.append(metric_name(name))
         if metrics and not self.tests and self._job.plan["model"].get("script"):
             self._exchange.note_not_finite(not_finite)
-            self._note_too_few_cases(means)
+            self._note_too_few_cases(means, names_patients=isinstance(metrics, Scores))
         self.check_metrics(metrics)
         return means
 
-    def _note_too_few_cases(self, means: Mapping[str, tuple[float, int]]) -> None:
-        if means and all(is_small_group(count, self._job.min_cases) for _, count in means.values()):
+    def _note_too_few_cases(self, means: Mapping[str, tuple[float, int]], *, names_patients: bool) -> None:
+        needed = self._job.min_cases
+        found = self._federation._dataset_patients
+        if needed > 1 and found.get("cases") and not names_patients:
+            # The gateway cannot tell whose scans a script with its own loader has scored.
+            total = self._federation.training_cases + self._federation.validation_cases
+            needed = count_covering(needed, found["most_cases"], found["cases"], total)
+        if means and all(is_small_group(count, needed) for _, count in means.values()):
             (self._job.state / TOO_FEW_CASES).touch()
 
     def _check_counted(self, metrics: Mapping[str, Metric], cases: int) -> None:

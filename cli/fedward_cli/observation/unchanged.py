@@ -110,7 +110,7 @@ def _of_counts(states: Mapping[str, Path]) -> Iterator[Problem]:
         remedy = uncounted[0].read_text(encoding="utf-8")
         yield Problem.of(Finding(code=Reason.METRICS_UNCOUNTED, message=statement, remedy=remedy))
     elif states and all((state / TOO_FEW_CASES).exists() for state in states.values()):
-        statement = "every site has withheld its validation scores, because they cover fewer cases than its minCases"
+        statement = "every site has withheld its validation scores, because they may cover fewer patients than minCases"
         remedy = "validate on more patients; with cases() or split(), raise data.validationFraction"
         yield Problem.of(Finding(code=Reason.BAD_METRICS, message=statement, remedy=remedy))
 

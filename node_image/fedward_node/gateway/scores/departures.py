@@ -20,7 +20,7 @@ from pathlib import Path
 from fedward_node.gateway.scores.evaluations import Report, metric_facts
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.held_out import altered_cases
-from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.small_groups import count_covering, is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.scores.overall import WITHHELD
@@ -79,17 +79,14 @@ class SplitSize:
     def count_for(self, patients: int, total: int) -> int:
         """Convert a minimum number of patients into a minimum for the counts that a training program reports.
 
-        Return the smallest number of the split's items that is sure to come from at least `patients` patients. `total`
-        is the number of items that the program counts in the split. If that exceeds the split's cases, the program has
-        cut them up, as into slices, and each case is assumed to have the same number of pieces. For a split without
-        cases, return a number that no count reaches.
+        `total` is the number of items that the program counts in the split. For a split without cases, return a number
+        that no count reaches.
         """
         if patients <= 1 or self.cases_by_patient is None:
             return patients
         if not self.cases:
             return sys.maxsize
-        of_too_few = sum(self.cases_by_patient[: patients - 1])
-        return max(patients, of_too_few * max(total, self.cases) // self.cases + 1)
+        return count_covering(patients, self.cases_by_patient, self.cases, total)
 
 
 class Departures:

@@ -15,6 +15,7 @@ from tests.unit.imaging.datasets.repeated_scans import brighter, picture_of, twi
 from tests.unit.node.trainer.own_programs import bundle_lists, federation_at, job_at, open_bundle
 
 from fedward.client import _Alone
+from fedward.exchange import TOO_FEW_CASES
 from fedward.own_loader import check_own_loader
 from fedward_imaging.programs.declarations import read_declarations
 from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
@@ -456,6 +457,16 @@ def test_a_script_that_opens_its_files_runs_if_folders_show_the_split_and_their_
     (root / "dataset.json").write_text(json.dumps({"patients": patients}))
     counts = check_own_loader(replace(job_at(root), min_cases=3))
     assert counts == {"patients": 6, "cases": 14, "most_cases": [4, 2, 2]}
+
+
+@pytest.mark.parametrize(("validated", "is_withheld"), [(8, True), (9, False)])
+def test_a_script_notes_that_its_scores_may_be_those_of_too_few_patients(data, validated, is_withheld):
+    job = replace(job_at(without_lists(data), {"train.py": ""}, test_fraction=None), min_cases=5)
+    model = {"w": np.zeros(1, np.float32)}
+    task = next(iter(_Alone(job, model, 0, validated, 0)))
+    task.load(model)
+    task.submit({"w": model["w"] + 1}, 16 - validated, {"dice": 0.5})
+    assert (job.state / TOO_FEW_CASES).exists() == is_withheld
 
 
 def with_own_labels(data, names=NAMES):
