@@ -18,4 +18,5 @@ def steps(plan, sites):
 def hospital(cases, **counts):
     classes = [{"name": name, "cases": count} for name, count in counts.items()]
     targets = [{"name": "Diagnosis", "classes": classes}]
-    return site((300, 200), cases=cases, labels=(), channels=(classification.PICTURE,), targets=targets)
+    named = {"targets": targets, "fully_named_targets": ["Diagnosis"]}
+    return site((300, 200), cases=cases, labels=(), channels=(classification.PICTURE,), **named)

@@ -61,18 +61,17 @@ def first(tmp_path):
 
 @pytest.mark.parametrize("records_ancestors", [True, False])
 @pytest.mark.parametrize(
-    ("site", "data", "by_name"),
-    [("north", "/data/north", True), ("renamed", "/data/north", True), ("north", "/data/new", False)],
+    ("site", "data"),
+    [("north", "/data/north"), ("renamed", "/data/north"), ("north", "/data/new")],
 )
-async def test_a_site_that_skipped_a_job_recognises_its_patients(
-    first, tmp_path, site, data, by_name, records_ancestors
-):
+async def test_a_site_that_skipped_a_job_recognises_its_patients(first, tmp_path, site, data, records_ancestors):
     second = begin(tmp_path / "second", "south", "/data/south", first, records_ancestors=records_ancestors)
     third = begin(tmp_path / "third", site, data, second)
 
     (member,) = await inherited(third)
 
-    assert (member.split, member.image, bool(member.patient)) == ("training", SCAN, by_name)
+    assert (member.split, member.image) == ("training", SCAN)
+    assert member.patient == pseudonym(key_file(first).read_bytes(), "patient7")
     assert [each.sites for each in third.read_plan().ancestors] == [("south",), ("north",)]
     assert await inherited(second) == ()
 
