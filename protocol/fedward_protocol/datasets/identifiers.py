@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from contextlib import suppress
 from functools import lru_cache
 
 _LONG_NUMBER = 6
@@ -12,11 +11,6 @@ _LONG_NUMBER = 6
 
 A shorter one is often a centre and a running number, which only the separator tells apart.
 """
-_OTHER_ENCODINGS = (
-    *("cp1250", "cp1251", "cp1253", "cp1254", "cp1255", "cp1256", "cp1257", "cp874", "cp932", "gbk", "cp949", "cp950"),
-    *("cp437", "cp850", "cp852", "cp866", "mac_roman", "mac_latin2", "iso8859_2", "iso8859_15", "koi8_r", "utf-8"),
-)
-"""The encodings of Windows in other regions, and those of DOS, macOS and Unix."""
 
 
 def caseless(identifier: str) -> str:
@@ -45,18 +39,12 @@ def unseparated(identifier: str) -> str:
     return loose(joined if re.search(rf"[1-9]\d{{{_LONG_NUMBER - 1}}}", joined) else identifier)
 
 
-def misreadings(identifier: str) -> set[str]:
-    """Return the spellings that are the same name if one of two files was wrongly read as Windows-1252.
+def without_special_letters(identifier: str) -> str:
+    """Return what is left of a name in a wrong encoding: "Dvořák" and its misreading "Dvoøák" both give "dvo k".
 
-    Nothing in a file shows that its "Dvoøák" is a "Dvořák" in Windows-1250. Try these only for a name that fits nobody.
+    Return "" for a name without such letters, or with nothing else.
     """
     if identifier.isascii():
-        return set()
-    identifier = unicodedata.normalize("NFC", identifier)
-    spellings = set()
-    for other in _OTHER_ENCODINGS:
-        for written, read in (("cp1252", other), (other, "cp1252")):
-            with suppress(UnicodeError):  # that encoding lacks a character
-                spellings.add(identifier.encode(written).decode(read))
-    # Without its only letter, Ö12 would fit anybody with that number.
-    return {spelling for spelling in spellings - {identifier} if any(map(str.isalpha, spelling))}
+        return ""
+    plain = re.sub(r"[^\0-\x7f]+", " ", unicodedata.normalize("NFC", identifier))
+    return loose(plain) if any(map(str.isalpha, plain)) else ""

@@ -15,7 +15,7 @@ from functools import cached_property
 from itertools import groupby
 
 from fedward_protocol.datasets import name_index
-from fedward_protocol.datasets.identifiers import caseless, loose, misreadings, unseparated
+from fedward_protocol.datasets.identifiers import caseless, loose, unseparated, without_special_letters
 from fedward_protocol.datasets.name_index import Named, NameIndex
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, Line
 from fedward_protocol.text import listed
@@ -224,12 +224,9 @@ class PatientIndex:
         return {patient for found in fits if len(found) == 1 for patient in found}
 
     def misread(self, name: str) -> set[str]:
-        """Return the patients whom a name would fit if the list, or the table of patients, had another encoding."""
-        wholes, parts = self._similar
-        found = set()
-        for spelling in misreadings(name):
-            found |= self.mentioned(spelling) | _look_up(wholes, spelling) | _look_up(parts, spelling)
-        return self._unless_everybody(found)
+        """Return the patients with a name that differs only in its special letters, as after a wrong encoding."""
+        plain = without_special_letters(without_ending(name))
+        return self._by_plain_letters.get(plain, set()) if plain else set()
 
     def near(self, written: str) -> set[str]:
         """Return the patients whose names resemble a name that fits nobody exactly."""
@@ -247,6 +244,14 @@ class PatientIndex:
             fits = self._unless_everybody(self._by_shortened_name.get(shortened, set()))
             found |= fits if len(fits) <= _FEW_PATIENTS else set()
         return found
+
+    @cached_property
+    def _by_plain_letters(self) -> dict[str, set[str]]:
+        index: dict[str, set[str]] = defaultdict(set)
+        for case in self._cases:
+            for name in filter(None, (*case.names, *case.patients)):
+                index[without_special_letters(name)].add(case.patients[0])
+        return index
 
     @cached_property
     def _has_hashes(self) -> bool:

@@ -13,7 +13,7 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.parsing.words import Words, folders_of, relative_path, words_of
 from fedward_imaging.datasets.tables.scan_facts import ScanFacts
-from fedward_protocol.datasets.identifiers import caseless, misreadings
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import Named, NameIndex
 
 _LONG_NUMBER = re.compile(r"[^\W\d_]+[-_]?(\d{5,})")
@@ -40,17 +40,11 @@ class RowIndex:
         """
         key = (cell, is_patient, is_loose)
         if key not in self._found:
-            found = self._look_up(*key)
-            if not found and self._has_special_letters:
-                found = found.union(*(self._look_up(each, is_patient, is_loose) for each in misreadings(cell)))
-            self._found[key] = frozenset(found)
+            found = self._names.find(cell, is_patient=is_patient)
+            if not found and (uploaded := _UPLOADED.fullmatch(cell)):
+                found = self._names.find(uploaded[1])
+            self._found[key] = frozenset(found or (self._parts.get(words_of(cell), set()) if is_loose else set()))
         return self._found[key]
-
-    def _look_up(self, cell: str, is_patient: bool, is_loose: bool) -> set[int]:
-        found = self._names.find(cell, is_patient=is_patient)
-        if not found and (uploaded := _UPLOADED.fullmatch(cell)):
-            found = self._names.find(uploaded[1])
-        return found or (self._parts.get(words_of(cell), set()) if is_loose else set())
 
     def is_study(self, cell: str) -> bool:
         """Return whether a cell that matches several scans names one group, such as a study's folder.
@@ -99,10 +93,6 @@ class RowIndex:
             return ScanFacts(paths[0])
         shared = [names[0] for names in zip(*paths, strict=False) if len(set(names)) == 1]
         return ScanFacts(tuple(shared) if scan.name in shared else (*shared, scan.name))
-
-    @cached_property
-    def _has_special_letters(self) -> bool:
-        return not all(f"{scan.name}{scan.patient}{scan.files}".isascii() for scan in self.scans)
 
     @cached_property
     def _names(self) -> NameIndex:

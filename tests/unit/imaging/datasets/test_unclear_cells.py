@@ -68,7 +68,7 @@ def test_a_text_that_needs_a_guess_is_refused_with_its_line(content):
         decode_text(content)
 
 
-MISREAD = [("Dvořák", "cp1250"), ("Müller", "mac_roman"), ("Jörg", "cp850"), ("山田", "cp932"), ("Işık", "cp1254")]
+MISREAD = [("Dvořák", "cp1250"), ("Müller", "mac_roman"), ("Jörg", "cp850"), ("Işık", "cp1254")]
 
 
 @pytest.mark.parametrize(("name", "encoding"), MISREAD)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from pathlib import Path
 
@@ -18,7 +18,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.datasets.identifiers import caseless, loose, misreadings
+from fedward_protocol.datasets.identifiers import caseless, loose, without_special_letters
 from fedward_protocol.datasets.name_index import PATIENT, has_role
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.splits import Split
@@ -55,8 +55,8 @@ class CaseFinder:
         key = (name, is_patient)
         if key not in self._found:
             matches = self._look_up(name, is_patient=is_patient)
-            if not matches:
-                matches = matches.union(*(self._by_start.get(loose(each), ()) for each in misreadings(name)))
+            if not matches and (plain := without_special_letters(_stem(name))):
+                matches = Found(self._by_plain_letters.get(plain, ()))  # one of the two files has another encoding
             if self._is_category(name, matches):
                 matches = Found()
             self._found[key] = matches
@@ -236,7 +236,14 @@ class CaseFinder:
 
     @cached_property
     def _by_start(self) -> dict[str, set[int]]:
-        """The cases by their patient, aliases and folders, and by the first words of their names and files."""
+        return self._index_starts(loose)
+
+    @cached_property
+    def _by_plain_letters(self) -> dict[str, set[int]]:
+        return self._index_starts(without_special_letters)
+
+    def _index_starts(self, key: Callable[[str], str]) -> dict[str, set[int]]:
+        """Index the cases by their patient, aliases and folders, and by the first words of their names and files."""
         index = defaultdict(set)
         for position, case in enumerate(self.cases):
             names = {case.patient or case.name, *case.aliases, *self._folders[position]}
@@ -246,7 +253,7 @@ class CaseFinder:
                 for length in range(1, len(words) + 1):
                     names.add(" ".join(words[:length]))
             for name in names:
-                index[loose(name)].add(position)
+                index[key(name)].add(position)
         return index
 
     @cached_property
