@@ -203,9 +203,11 @@ class Federation:
         Raises:
             RefusedError: the dataset lacks the job's channels, labels or classes, or has no case to train on.
         """
-        from fedward_imaging.programs.cases import load_cases
+        from fedward_imaging.programs.cases import check_datasets, load_cases
 
         self._record(Call.CASES)
+        if self._job.plan.get("lacksChannels"):
+            check_datasets(self._job)  # the job may lack its channels only because a dataset is refused
         self._job._check_channels()
         found = load_cases(self._job)
         self.skipped_cases = found.skipped

@@ -45,6 +45,12 @@ def check_pattern(pattern: str) -> None:
     check_patient_pattern(Data(dataset="any", patient_pattern=pattern))
 
 
+def check_datasets(job: Job) -> None:
+    """Raise a `RefusedError` if no job could open the site's datasets, whatever its channels and labels."""
+    for root in job.folders:
+        open_dataset(root, Selection.for_check()).check_opt_outs()
+
+
 def load_cases(job: Job) -> SiteCases:
     """Read every case once to check it, and return those of the job's cohort.
 

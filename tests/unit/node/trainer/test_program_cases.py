@@ -469,6 +469,16 @@ def test_a_script_notes_that_its_scores_may_be_those_of_too_few_patients(data, v
     assert (job.state / TOO_FEW_CASES).exists() == is_withheld
 
 
+@pytest.mark.parametrize(("line", "reason"), [("MRN7730412", "DatasetUnreadable"), ("P501", "ModalityMissing")])
+def test_cases_name_the_fault_for_which_the_job_got_no_channels(data, line, reason):
+    (data / "opt-out.txt").write_text(line)
+    federation = federation_at(data, format="files")
+    federation._job.plan["lacksChannels"] = True
+    with pytest.raises(RefusedError) as refused:
+        federation.cases()
+    assert refused.value.reason == reason
+
+
 def with_own_labels(data, names=NAMES):
     """Return a folder of scans whose labels only a program can read."""
     root = data.with_name("boxes")
