@@ -30,6 +30,7 @@ Metric: TypeAlias = float | tuple[float, int]
 class _Connection(Protocol):
     """What a task uses of the `Federation` that it came from."""
 
+    training_cases: int
     validation_cases: int
     test_cases: int | None
     _job: Job
@@ -42,6 +43,7 @@ class _Connection(Protocol):
     _metric_names: dict[str, str]
     _cohort_names: dict[str, str]
     _used_patients: set[str]
+    _dataset_patients: dict[str, Any]
     _test_patients: set[str]
 
     def _send(self, **message: Any) -> None: ...
