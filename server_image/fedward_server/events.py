@@ -140,6 +140,8 @@ class SelectionRules(IntEnum):
     """A model needs half of the rounds to win by its sites."""
     TRAINED = 4
     """The score of an untrained model does not count."""
+    WITHHELD_IS_UNKNOWN = 5
+    """A withheld score does not count against a model, and does not cost the thresholds of other scores."""
 
 
 MASKING_RULES = max(MaskingRules)

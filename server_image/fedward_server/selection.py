@@ -5,6 +5,8 @@ a site that is away cannot report how much a model has forgotten of it. Otherwis
 have scored both. With every site in every round, this is the model with the best score, or the last one if
 the plan has `keeps_last_model`.
 
+A withheld score is unknown, because `minCases` withholds nearly perfect scores as well as poor ones.
+
 A model wins by its sites only while it, or a model that it has beaten by score, has had half of the rounds so far.
 """
 
@@ -147,6 +149,8 @@ class Terms:
         rounds: The number of rounds so far, which bounds the age of a model that wins by its sites.
         unavoidable: How many of the present sites every recent model has forgotten. Only
             `SelectionRules.SITES` has this allowance, instead of the bound.
+        suspects_withheld: Whether a program's withheld score counts against a model, as it does before
+            `SelectionRules.WITHHELD_IS_UNKNOWN`.
     """
 
     plan: Plan
@@ -154,6 +158,7 @@ class Terms:
     revoked: frozenset[str]
     unavoidable: int = 0
     rounds: int = 0
+    suspects_withheld: bool = False
 
     def compare(self, older: Candidate, newer: Candidate) -> Verdict:
         """Compare two models by their sites, and then by their scores."""
@@ -222,7 +227,7 @@ class Terms:
         if site in candidate.scored or site not in other.scored:
             return False
         if site in candidate.reports:
-            return self._may_hide_poor_score(site, other)
+            return self.suspects_withheld and self._may_hide_poor_score(site, other)
         # A site that was away for the validation only is no reason to give up many rounds of training.
         return abs(candidate.round - other.round) <= _FEW_ROUNDS
 
@@ -369,10 +374,12 @@ class Selection:
         """Return the terms without the sites that have lapsed by this round."""
         lapsed = {site for site, attended in self.attendance.items() if attended.has_lapsed(number)}
         present = frozenset(self.attendance) - lapsed - revoked
+        suspects_withheld = self.rules < events.SelectionRules.WITHHELD_IS_UNKNOWN
         if self.rules >= events.SelectionRules.BOUNDED_AGE:
-            return Terms(plan, present, revoked, rounds=self.latest.round if self.latest else 0)
+            rounds = self.latest.round if self.latest else 0
+            return Terms(plan, present, revoked, rounds=rounds, suspects_withheld=suspects_withheld)
         unavoidable = min(len(sites & present) for sites in self.recently_forgotten)
-        return Terms(plan, present, revoked, unavoidable)
+        return Terms(plan, present, revoked, unavoidable, suspects_withheld=suspects_withheld)
 
     def with_validation(
         self, validated: Candidate, reports: Mapping[str, Evaluated], plan: Plan, revoked: frozenset[str]
@@ -432,6 +439,20 @@ class Selection:
             return False
         without_report = terms.present - new.reports.keys()
         return any(new.lacks(site) and not finalist.lacks(site) for site in without_report)
+
+    def wins_by_withholding(self, last: Candidate, reports: Mapping[str, Evaluated], plan: Plan) -> bool:
+        """Return whether the best model would stay final only because the last model's scores are withheld."""
+        best = self.best
+        if self.rules < events.SelectionRules.WITHHELD_IS_UNKNOWN or best is None or best.round >= last.round:
+            return False
+        metric = plan.evaluation.metric
+        if any(metric in report.metrics or has_score(report, metric) for report in reports.values()):
+            return False
+        if best.scored.isdisjoint(reports):
+            return False  # the sites that release scores are away
+        # If the validation before was worse, as after early stopping, the scores have shown that the peak is past.
+        later_rounds = range(best.beaten_round + 1, last.round)
+        return not best.beaten_round or any(map(plan.validates, later_rounds))
 
     def settled(self, plan: Plan) -> Selection:
         """Return a selection in which the chosen model is final, whatever its next scores are."""

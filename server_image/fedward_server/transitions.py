@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from fedward_protocol.label_check.evidence import Evidence, evidence_of_scores
@@ -288,10 +288,11 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
         state = _score_round(state, closed)
         state = _time_round(state, closed, event.at)
 
+    chosen_before = state.selection.chosen
     selection = state.selection.with_model(event, counted, state.plan, state.dismissed_sites)
     state = _with_selection(replace(state, latest=event.model, previous=state.latest), selection)
     state = replace(state, model_norm=event.norm, total_weight=event.total_weight, changes=event.changes)
-    if selection.best is None:
+    if selection.best is None and selection.chosen is not chosen_before:
         state = replace(state, best_thresholds={}, held_out={})
     if event.model.round == 0:
         return replace(state, initial=event.model)
@@ -420,9 +421,14 @@ def _score(
         state = _take_report(state, name, report, model.round)
     state = _judge_labels(state, _summaries_of(reports))
     scores = combine(list(reports.values()), state.metric_names)
-    if is_last and state.plan.keeps_last_model and state.plan.evaluation.metric not in scores:
+    lacks_last_score = is_last and state.plan.evaluation.metric not in scores
+    if lacks_last_score and (
+        state.plan.keeps_last_model or state.selection.wins_by_withholding(model, reports, state.plan)
+    ):
         # An earlier model must not become final only because it has a score.
         state = _restart_selection(state)
+    if _is_final_without_score(state.selection, model, is_last=is_last):
+        state = _with_thresholds(state, list(reports.values()))
     if not scores:
         return state
     state = replace(state, validated_round=model.round)
@@ -435,9 +441,23 @@ def _score(
     best = selection.best
     if best is None or best is previous_best:
         return state
-    validations = list(best.reports.values())
-    best_thresholds = thresholds(validations) if state.plan.data.has_classes else smallest_sizes(validations)
-    return replace(state, best_thresholds=best_thresholds, held_out=_held_out(state.plan, _summaries_of(best.reports)))
+    state = _with_thresholds(state, list(best.reports.values()))
+    return replace(state, held_out=_held_out(state.plan, _summaries_of(best.reports)))
+
+
+def _is_final_without_score(selection: Selection, model: Candidate, *, is_last: bool) -> bool:
+    """Return whether a model is final unless a score selects one.
+
+    One rare class withholds the job's metric, but not the histograms from which other targets get their thresholds.
+    """
+    if selection.rules < events.SelectionRules.WITHHELD_IS_UNKNOWN or selection.best is not None:
+        return False
+    return is_last if selection.fallback is None else selection.fallback.round == model.round
+
+
+def _with_thresholds(state: JobState, validations: Sequence[Evaluated]) -> JobState:
+    chosen = thresholds(validations) if state.plan.data.has_classes else smallest_sizes(validations)
+    return replace(state, best_thresholds=chosen)
 
 
 def _take_report(state: JobState, name: str, report: Evaluated, model_round: int) -> JobState:

@@ -5,9 +5,6 @@ import torch
 
 import fedward
 
-SMOOTHING = 1e-3
-"""Keeps a perfect Dice below 1, as on real scans, because `minCases` does not count a patient who scores exactly 1."""
-
 
 def read(cases):
     scans = [case.read() for case in cases]
@@ -25,7 +22,7 @@ def score(model, cases):
     dice = []
     for value in (1, 2):
         found, drawn = predicted == value, masks == value
-        overlap = 2 * (found & drawn).sum((1, 2)) / (found.sum((1, 2)) + drawn.sum((1, 2)) + SMOOTHING)
+        overlap = 2 * (found & drawn).sum((1, 2)) / (found.sum((1, 2)) + drawn.sum((1, 2)))
         dice.append(torch.where(drawn.any(2).any(1), overlap, torch.nan))
     names = [case.name for case in cases]
     return fedward.per_case({"dice": torch.stack(dice).nanmean(0)}, cases=names, patients=names)

@@ -85,7 +85,7 @@ def after(number):
         pytest.param({"easy": range(1, 13, 2), "hard": range(2, 13, 2)}, rising, 2, 12, id="sites alternate"),
         pytest.param({"hard": [1, 2, 3, 4, 5, 6, *after(7)]}, rising, 1, 12, id="a site visits for one round"),
         pytest.param({}, silent("hard", range(4)), 1, 12, id="the scores of poor models are withheld"),
-        pytest.param({}, silent("hard", after(8)), 1, 8, id="the scores of the last models are withheld"),
+        pytest.param({}, silent("hard", after(8)), 1, 12, id="the scores of the last models are withheld"),
         pytest.param({}, silent("hard", after(2)), 1, 12, id="a site ceases to score early"),
         pytest.param({}, silent("hard", after(-1)), 1, 12, id="a site never scores"),
         pytest.param({"hard": [13]}, rising, 4, 12, id="it misses only the last validation"),
@@ -94,6 +94,27 @@ def after(number):
 )
 def test_the_final_model_is_chosen_on_equal_terms(away, score, every, final):
     assert run(away, score, every=every).state.best.round == final
+
+
+@pytest.mark.parametrize("model", [PROGRAM, Model(network=Network())], ids=["program", "built-in"])
+@pytest.mark.parametrize(
+    ("away", "score", "scored_until", "final"),
+    [
+        pytest.param({}, rising, 3, 12, id="the model becomes nearly perfect"),
+        pytest.param({}, rising, 11, 12, id="only the last one is"),
+        pytest.param({}, peaking_at(6), 7, 12, id="it does after a dip"),
+        pytest.param({"third": after(1)}, rising, 3, 12, id="another site has left"),
+        pytest.param({}, peaking_at(6), 11, 6, id="the scores have shown the peak"),
+    ],
+)
+def test_no_model_wins_because_all_sites_withhold_the_later_scores(model, away, score, scored_until, final):
+    withheld = after(scored_until)
+    job = run(away, silent("easy", withheld, silent("hard", withheld, score)), model=model)
+    assert job.state.best.round == final
+
+
+def test_the_best_model_stays_if_only_a_site_that_never_scores_answers_the_last_validation():
+    assert run({"hard": [13]}, silent("easy", after(-1), peaking_at(8)), every=4).state.best.round == 8
 
 
 @pytest.mark.parametrize(("away", "final"), [(after(9), 9), ([13], 12), (after(2), 12)])
@@ -136,6 +157,14 @@ def test_a_false_alarm_at_a_site_of_healthy_patients_is_no_advantage(model, fals
 def test_a_built_in_task_shows_its_overall_metric_if_a_site_answers_without_a_score():
     job = run({}, silent("hard", after(7)), model=Model(network=Network()))
     assert job.sample("metric", metric="dice") == pytest.approx(rising("easy", 12))
+
+
+@pytest.mark.parametrize("sites", [["hard"], ["easy", "hard"]])
+def test_a_journal_of_earlier_rules_keeps_the_last_model_with_all_scores(sites):
+    job = run({}, lambda site, number: None if site in sites and number > 8 else rising(site, number))
+    earlier = {"rules": events.SelectionRules.TRAINED}
+    history = [each.model_copy(update=earlier) if isinstance(each, events.ModelMade) else each for each in job.history]
+    assert (job.state.best.round, replay(job.plan, history).best.round) == (12, 8)
 
 
 def test_the_others_gain_does_not_outweigh_the_harm_to_a_site_that_missed_the_round():

@@ -43,11 +43,13 @@ def test_the_last_model_is_also_final_after_budgets_are_spent():
     assert final_round(job, keeps_last_model=True) == 3
 
 
-@pytest.mark.parametrize(("scores", "final"), [([0.9, 0.5, 0.7, 0.6], 2), ([0.9, None, None, None], 3)])
-def test_only_given_weights_can_remain_final(scores, final):
+@pytest.mark.parametrize(
+    ("scores", "final", "continued"), [([0.9, 0.5, 0.7, 0.6], 2, 0), ([0.9, None, None, None], 3, 3)]
+)
+def test_only_given_weights_can_remain_final_and_only_by_a_comparison(scores, final, continued):
     job = journal_of(scores)
     assert final_round(job) == final
-    assert final_round(job, model=job.plan.model.model_copy(update={"initial": "ab" * 32})) == 0
+    assert final_round(job, model=job.plan.model.model_copy(update={"initial": "ab" * 32})) == continued
 
 
 def test_a_linear_head_is_untrained_before_its_first_step():

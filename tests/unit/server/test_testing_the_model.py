@@ -89,6 +89,29 @@ def test_a_segmentation_is_tested_at_the_smallest_size_that_its_validation_has_c
     assert instruction_for(job.state, "north").evaluate.thresholds == {"cyst": expected}
 
 
+@pytest.mark.parametrize("fallback", [None, 1])
+def test_a_target_gets_its_threshold_although_another_one_withholds_the_jobs_metric(fallback):
+    target = Target(name="diagnosis", classes=("benign", "malignant"))
+    job = SimulatedJob(sites=("north",), rounds=2, metric="log_loss")
+    job.plan = job.plan.model_copy(update={"data": Data(dataset="data", test_fraction=0.2, targets=(target,))})
+    job.restart()
+    job.start()
+    first, last = (
+        Summaries(histograms=histograms(scores, [0, 1])).message().SerializeToString()
+        for scores in ([0.1, 0.2], [0.3, 0.4])
+    )
+    job.submit("north")
+    job.close(is_fallback=fallback == 1)
+    arrived = update_arrived("north", round=2)
+    job.take(arrived.model_copy(update={"report": arrived.report.model_copy(update={"summaries": first})}))
+    job.close()
+    job.record(events.SiteEvaluated, site="north", round=2, seconds=0, metrics={}, summaries=last)
+    job.record(events.ModelSelected, missing=())
+
+    (threshold,) = instruction_for(job.state, "north").evaluate.thresholds.values()
+    assert threshold == pytest.approx(0.15 if fallback else 0.35, abs=0.05)
+
+
 def test_an_absent_external_site_delays_the_end_only_until_the_deadline():
     job = selected(evaluation=Evaluation(metric="dice", external_sites=("east",), train_alone=True))
     opened = job.now
