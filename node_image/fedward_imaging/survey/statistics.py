@@ -85,6 +85,8 @@ def summarise(
     masks_overlap = not declares_overlap and any(case.measurement.overlapping for case in cases)
     named = [label for label in labels if _may_be_named(table, label.name, cases, min_holders)]
     names = {label.name for label in named}
+    # Under minCases, the warning about such labels describes too few patients to leave the site.
+    has_unnamed_labels = min_cases > 1 and len(named) < len(labels)
     could_overlap = len(labels) > 1 and not declares_overlap and (masks_overlap or _has_separate_masks(table))
     if masks_overlap and not table.declares_order:
         # The largest comes first, so that an organ does not cover its tumour.
@@ -108,6 +110,7 @@ def summarise(
         layers=tuple(label.value for label in named) if could_overlap else (),
         image_sizes=judge_image_sizes(measurements, [case.patient for case in cases], min_cases),
         whole_scan_channels=tuple(of_whole_scans),
+        has_unnamed_labels=has_unnamed_labels or None,
     )
 
 

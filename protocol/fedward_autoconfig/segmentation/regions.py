@@ -93,6 +93,12 @@ def _declared(pool: CombinedStatistics) -> Regions:
     if not drawn:
         raise ConfigurationError('no site has annotated a label; list the labels under "labels" in dataset.json')
     _check_labels({"all": sorted(drawn)}, pool)
+    if with_unnamed := sorted(name for name, site in pool.sites.items() if site.has_unnamed_labels):
+        raise ConfigurationError(
+            f"some masks at {show_names(with_unnamed)} have too few patients for their names to be shared, and the "
+            'model would lack them; declare all labels to learn under "labels" in each dataset.json, or list the '
+            f"regions in data.regions. The shared labels are: {show_names(sorted(drawn))}"
+        )
     labels = _find(sorted(drawn), pool.largest_site)
     everywhere = set.intersection(*({label.name for label in site.labels} for site in pool.sites.values()))
     # Synonyms such as necrosis and non-enhancing tumour stay apart only if every site tells them apart.

@@ -46,6 +46,7 @@ _LATER_FIELDS = (
     "image_sizes",
     "whole_scan_channels",
     "fully_named_targets",
+    "has_unnamed_labels",
 )
 _FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _MAX_UNPACKED_BYTES = 1 << 19

@@ -125,6 +125,11 @@ class Statistics(Frozen):
         exclude_if=lambda targets: not targets,
         description="Targets whose counts leave out cases, but only such without a class",
     )
+    has_unnamed_labels: bool | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="True if a label is left out, because the files of fewer than minCases patients name it",
+    )
 
     def describes_foreground(self, channel: ChannelStatistics) -> bool:
         """Return whether a channel's intensities are known to be those within the labelled regions."""

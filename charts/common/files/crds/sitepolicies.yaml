@@ -1442,6 +1442,10 @@ spec:
                               items:
                                 type: string
                                 maxLength: 64
+                            hasUnnamedLabels:
+                              type: boolean
+                              description: True if a label is left out, because the files of fewer than minCases patients
+                                name it
                     lastStatistics:
                       type: object
                       description: What decides when statistics are renewed
