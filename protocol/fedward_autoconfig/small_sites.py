@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from statistics import NormalDist
 
 from fedward_protocol.datasets.classes import class_name
@@ -95,13 +96,44 @@ def chances_of_regions(site: SiteSize, group: int, data: Data) -> dict[str, floa
     statistics = site.statistics
     if statistics is None or site.min_cases <= 1:
         return {}
-    by_label = {label_name(each.name): _label_share(each, statistics, site.min_cases) for each in statistics.labels}
     chances = {}
     for region, labels in (data.regions or {}).items():
-        share = min(sum(by_label.get(label_name(label), 1.0) for label in labels), 1.0)
-        if share:
+        if share := _region_share(labels, statistics, site.min_cases):
             chances[region] = 1 - _chance_of_fewer(site.min_cases, share, group, site.patients)
     return chances
+
+
+def chance_of_smallest_size(sites: Iterable[SiteSize], labels: Sequence[str], data: Data) -> float | None:
+    """Return the probability that the marked sizes of validation patients with and without a region both leave.
+
+    Return None if no site is known to have `min_cases` patients without the region of these `labels`.
+    """
+    wanted = set(map(label_name, labels))
+    has_healthy = False
+    lacks_ill = 1.0
+    lacks_healthy = 1.0
+    for site in sites:
+        statistics = site.statistics
+        if statistics is None or any(not each.drawn and label_name(each.name) in wanted for each in statistics.labels):
+            continue
+        share = _region_share(labels, statistics, site.min_cases)
+        fewest = site.smallest_group
+        has_healthy |= round((1 - share) * site.patients) >= fewest
+        group = site.sizes(data).validation
+        if group < fewest:
+            continue
+        # The sizes leave if the ill and the healthy patients are each either enough or absent.
+        fewer_ill = partial(_chance_of_fewer, share=share, group=group, patients=site.patients)
+        of_both = max(fewer_ill(group - fewest + 1) - fewer_ill(fewest), 0.0)
+        lacks_ill *= fewer_ill(group) - of_both
+        lacks_healthy *= 1 - fewer_ill(1) - of_both
+    return 1 - max(lacks_ill, lacks_healthy) if has_healthy else None
+
+
+def _region_share(labels: Sequence[str], site: Statistics, min_cases: int) -> float:
+    """Estimate the share of a site's patients who have any of these labels."""
+    by_label = {label_name(each.name): _label_share(each, site, min_cases) for each in site.labels}
+    return min(sum(by_label.get(label_name(label), 1.0) for label in labels), 1.0)
 
 
 def _chance_of_fewer(limit: int, share: float, group: int, patients: int) -> float:

@@ -6,17 +6,20 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from fedward_autoconfig.small_sites import SiteSize, chance_of_scores, chances_of_regions
+from fedward_autoconfig.small_sites import SiteSize, chance_of_scores, chance_of_smallest_size, chances_of_regions
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.typed_dicts import SiteOutlookDict
+from fedward_protocol.classifier import threshold_from_share
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan, secure_quorum
+from fedward_protocol.scores.marked_sizes import sized_regions
 from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 _CERTAIN = 0.999
+_VERY_LIKELY = 0.9
 _LIKELY = 0.5
 _MAX_REGIONS = 3
 _FEW_OF_A_CLASS = "too few of a class"
@@ -87,7 +90,12 @@ class Outlook:
         """Return the warnings about sites that cannot train or will withhold scores, the gravest first."""
         if not self._is_limited:
             return []
-        return [*self._warn_of_training(), *self._warn_of_scores(Split.TEST), *self._warn_of_scores(Split.VALIDATION)]
+        return [
+            *self._warn_of_training(),
+            *self._warn_of_scores(Split.TEST),
+            *self._warn_of_scores(Split.VALIDATION),
+            *self._warn_of_smallest_sizes(),
+        ]
 
     def missed_quorum(self) -> Finding | None:
         """Return cause and remedy if the sites that are too small to train leave the job without its quorum."""
@@ -213,19 +221,45 @@ class Outlook:
         affected = {name: answer for name, answer in answers.items() if answer.is_negative or answer.rare_regions}
         if affected:
             statement = f"under minCases, {', and '.join(losses)}{self._proviso(affected)}"
+            are_others_unknown = all(answer.is_negative or answer.verdict == "unknown" for answer in answers.values())
+            if are_others_unknown:
+                statement += f". If the other sites withhold theirs too, {self._consequence(split)}"
             yield doubt(statement, f"if you need those scores, {self._remedy_for_scores(split, affected)}")
+
+    def _warn_of_smallest_sizes(self) -> Iterator[Finding]:
+        plan = self._plan
+        if not plan.rounds.count or plan.evaluation.noise is not None:
+            return
+        sites = [site for name, site in self._sites.items() if name in plan.training_sites]
+        doubtful = []
+        for region, labels in (plan.data.regions or {}).items():
+            if region not in sized_regions(plan) or region in (plan.data.smallest_sizes or ()):
+                continue
+            chance = chance_of_smallest_size(sites, labels, plan.data)
+            if chance is not None and chance < _VERY_LIKELY:
+                doubtful.append(region)
+        if doubtful:
+            statement = (
+                f"minCases may withhold the scores of the ill or of the healthy validation patients, so the model may "
+                f"get no smallest size for {listed(doubtful, _MAX_REGIONS)}, and any mark then makes a scan positive"
+            )
+            yield doubt(statement, "if you need an answer for each scan, set data.smallestSizes")
 
     def _consequence(self, split: Split) -> str:
         plan = self._plan
         if split == Split.TEST or not plan.rounds.count:
             return f"the job ends without a {split} result"
-        if len(plan.training.penalties or ()) > 1 and plan.data.positive_shares:
-            return "the final model has the middle one of training.penalties"
+        final = "the final model is that of the last round"
         if len(plan.training.penalties or ()) > 1:
-            return "the final model has the middle one of training.penalties, and no tuned threshold"
-        if plan.data.has_classes and not plan.data.positive_shares:
-            return "the final model is that of the last round, without a tuned threshold"
-        return "the final model is that of the last round"
+            final = "the final model has the middle one of training.penalties"
+        untuned = []
+        for target in plan.data.targets or ():
+            may_be_binary = target.classes is None or len(target.classes) == 2
+            if may_be_binary and target.threshold is None and threshold_from_share(plan.data, target) is None:
+                untuned.append(target.name)
+        if untuned:
+            return f"{final}, and has no tuned threshold, but 0.5, for {listed(untuned)}"
+        return final
 
     def _remedy_for_scores(self, split: Split, affected: Mapping[str, Answer]) -> str:
         if all(map(self._plan.is_external, affected)):

@@ -198,6 +198,40 @@ def test_a_split_is_fitted_if_a_site_has_min_cases(min_cases, is_fitted):
     assert (b"fitSplit" in plan.canonical()) == is_fitted
 
 
+def with_findings(patients, ill):
+    tumour = LabelStatistics(name="tumour", value=1, cases=None if 0 < ill < 5 else ill)
+    return factories.site(cases=patients, labels=[tumour])
+
+
+@pytest.mark.parametrize(
+    ("patients", "ill", "given", "is_doubtful"),
+    [
+        pytest.param(30, 3, {}, True, id="three findings keep the only healthy patients back"),
+        pytest.param(30, 15, {}, True, id="both groups are small"),
+        pytest.param(30, 3, {"smallestSizes": {"tumour": 1}}, False, id="the size is given"),
+        pytest.param(30, 0, {}, False, id="a site has only healthy patients"),
+        pytest.param(30, 30, {}, False, id="nobody is healthy"),
+        pytest.param(400, 200, {}, False, id="both groups are large"),
+    ],
+)
+def test_a_plan_says_that_a_segmentation_may_get_no_smallest_size(patients, ill, given, is_doubtful):
+    _, outlook = plan_at_hub([with_tumours(30), with_findings(patients, ill)], [5, 5], data=given)
+    assert any("data.smallestSizes" in each.remedy for each in outlook.warnings()) == is_doubtful
+
+
+@pytest.mark.parametrize("has_silent_site", [False, True])
+@pytest.mark.parametrize("threshold", [None, 0.2])
+def test_a_plan_says_that_a_fine_tuned_classifier_may_get_no_threshold(threshold, has_silent_site):
+    data = {"targets": [{"name": "diagnosis", "threshold": threshold}]}
+    sites = [with_diagnoses(30, 6)] * 2
+    plan, _ = plan_at_hub(sites, [5, 5], data=data, model={"network": {"name": "MobileNetV3"}})
+    sharing = sites[:1] if has_silent_site else sites
+
+    outlook = Outlook(plan, shared_sizes(factories.named(sharing), factories.named([5, 5])))
+
+    assert any("no tuned threshold" in each.message for each in outlook.warnings()) == (threshold is None)
+
+
 def explicit_plan(model, versions=(), earlier=None):
     metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
     spec = {"model": model, "data": {"dataset": "data"}, "rounds": {"count": 1}, "sites": {"names": ["north"]}}

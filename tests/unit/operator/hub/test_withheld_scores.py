@@ -71,7 +71,8 @@ def test_noisy_scores_and_an_external_site_need_fewer_patients():
 def test_a_rare_region_is_named(tumour, is_rare):
     labels = [LabelStatistics(name="liver", value=1, cases=100), LabelStatistics(name="tumour", value=2, **tumour)]
     site = factories.site(cases=100, labels=labels)
-    assert warned(factories.plan_for(site), site) == ["validation scores of tumour"] * is_rare
+    plan = factories.plan_for(site, data={"smallestSizes": {"tumour": 1}})
+    assert warned(plan, site) == ["validation scores of tumour"] * is_rare
 
 
 async def test_a_jobs_status_names_the_site_whose_policy_will_withhold_scores():
