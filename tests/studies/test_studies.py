@@ -20,7 +20,7 @@ def in_both_splits(metrics):
 
 
 LACKING = {
-    Study("pictures"): {"validation dice_present", "validation hd95_present"},
+    Study("pictures"): set(),
     Study("ct", findings="three"): {
         *in_both_splits("dice dice_present hd95 hd95_present false_alarms was_poor was_doubted was_poor_and_doubted"),
         *("test precision", "test precision_present", "test surface_dice", "test surface_dice_present"),
@@ -36,6 +36,11 @@ LACKING = {
     Study("program"): set(),
 }
 """The studies that are compared with their run under `--site`, each with the figures that only that run reports."""
+MAY_LACK = {
+    Study("pictures"): {"validation dice_present", "validation hd95_present"},
+    Study("program"): {*in_both_splits("dice"), "heterogeneity"},
+}
+"""Further figures that leave or stay with the model's errors, which can differ between machines."""
 
 
 @pytest.fixture(scope="module")
@@ -60,11 +65,10 @@ def test_default_policies_train_the_model_of_the_reference(runner, study):
 
 
 @pytest.mark.parametrize("study", LACKING, ids=str)
-def test_default_policies_keep_only_the_listed_figures_of_the_reference_back(runner, study):
+def test_default_policies_keep_exactly_the_listed_figures_of_the_reference_back(runner, study):
     out, reference = outputs_with_reference(runner, study)
 
-    # Some figures leave or stay with the model's errors, which can differ between machines.
-    assert lacking_figures(out, reference) <= LACKING[study]
+    assert lacking_figures(out, reference) - MAY_LACK.get(study, set()) == LACKING[study]
 
 
 def outputs_with_reference(runner, study):

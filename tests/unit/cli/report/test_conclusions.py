@@ -25,7 +25,7 @@ CLINIC = ILL * 3 + [MARKED, CLEAR] * 5
 SCREENING = ILL + [MARKED, CLEAR] * 15
 
 
-async def reported(site, out, by_site, *, min_cases=0, alone=None, groups=None):
+async def reported(site, out, by_site, *, min_cases=5, alone=None, groups=None):
     """Write the report of a job whose sites have these test scores, and return its scores by site and metric."""
     tests = {}
     for name, scores in by_site.items():
@@ -61,9 +61,9 @@ async def test_equal_hospitals_are_equal_whatever_their_prevalence(site, tmp_pat
         assert "20 of 40 patients without tumour marked" in text
 
 
-async def test_a_marked_healthy_patient_adds_no_distance(site, tmp_path):
-    alone = await reported(site, tmp_path / "ill", {"north": scored(tumour=ILL)})
-    mixed = await reported(site, tmp_path / "mixed", {"north": scored(tumour=SCREENING)})
+async def test_without_min_cases_a_marked_healthy_patient_adds_no_distance(site, tmp_path):
+    alone = await reported(site, tmp_path / "ill", {"north": scored(tumour=ILL)}, min_cases=0)
+    mixed = await reported(site, tmp_path / "mixed", {"north": scored(tumour=SCREENING)}, min_cases=0)
     for measure in ("hd95", "surface_dice", "precision"):
         assert mixed["", f"{measure}_present"].value == pytest.approx(alone["", measure].value)
     assert f"HD95 in mm {alone['', 'hd95'].value:.2f}" in texts(tmp_path / "mixed")[2]
@@ -81,10 +81,10 @@ async def test_a_mixed_dice_is_named_so_and_ranks_nobody(site, tmp_path):
     assert not any("ranges from" in text or "I²" in text for text in pages)
 
 
-async def test_subgroups_have_the_dice_of_the_ill_and_the_rate_of_the_healthy(site, tmp_path):
+async def test_without_min_cases_subgroups_have_the_dice_of_the_ill_and_the_rate_of_the_healthy(site, tmp_path):
     groups = ["old"] * len(CLINIC) + ["young"] * len(SCREENING)
     scores = grouped(scored(tumour=CLINIC + SCREENING), group=groups)
-    await reported(site, tmp_path / "out", {"north": scores}, groups=("old", "young"))
+    await reported(site, tmp_path / "out", {"north": scores}, groups=("old", "young"), min_cases=0)
 
     rows = read_csv(tmp_path / "out/tables/subgroups.csv")
     assert {row["metric"]: float(row["value"]) for row in rows} == pytest.approx(
@@ -103,10 +103,10 @@ async def test_under_min_cases_a_subgroup_releases_only_the_mixed_dice_which_get
     assert "subgroup patients sites mixed Dice" in texts(tmp_path / "out")[2]
 
 
-async def test_training_alone_is_compared_in_the_ill_and_in_the_healthy(site, tmp_path):
+async def test_without_min_cases_training_alone_is_compared_in_the_ill_and_in_the_healthy(site, tmp_path):
     shorter = [(10, marked - 1) for _, marked in ILL]
     alone = scored(tumour=shorter + [CLEAR] * 30)
-    await reported(site, tmp_path / "out", {"north": scored(tumour=SCREENING)}, alone=alone)
+    await reported(site, tmp_path / "out", {"north": scored(tumour=SCREENING)}, alone=alone, min_cases=0)
 
     own, other = ([2 * min(case) / sum(case) for case in cases] for cases in (ILL, shorter))
     rows = {row["metric"]: row for row in read_csv(tmp_path / "out/tables/scores.csv") if row["alone"] and row["site"]}

@@ -37,7 +37,7 @@ SEX = {"sex": ("female", "male")}
 LISTED = EvaluationLimits(subgroups=("sex",))
 
 
-async def run(site, out, by_site, *, epsilon=None, min_cases=0, unlisted=(), threshold=None):
+async def run(site, out, by_site, *, epsilon=None, min_cases=5, unlisted=(), threshold=None):
     """Return the result of a job whose sites have these test scores, and the rows of each site's cases.csv."""
     tests, rows = {}, {}
     for name, scores in by_site.items():
