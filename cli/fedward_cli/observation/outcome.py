@@ -139,7 +139,8 @@ def result_of(
         unmeasured += gaps_of_samples(plan, history)
     elif ending.state == "Completed" and is_expected and not (is_reported or noisy):
         detail = (
-            f"no site reported {plan.evaluation.metric} (evaluation.metric), so validation did not select the model"
+            f"no site reported {plan.evaluation.metric} (evaluation.metric) for the final model, so validation did "
+            "not select it"
         )
         unmeasured.append(Problem.of(Finding(code=Reason.BAD_METRICS, message=detail)))
     if ending.state == "Completed" and not (plan.data.validation_fraction or plan.test_sites or scores or noisy):
