@@ -106,9 +106,9 @@ def test_settings_without_effect_on_a_bundle_are_noted_and_left_out_of_its_plan(
     output = capsys.readouterr()
     training = yaml.safe_load(output.out)["plan"]["training"]
     assert (training["localSteps"], {"optimizer", "patch", "loss"} & training.keys()) == (7, set())
-    ineffective, of_policies = output.err.splitlines()
+    ineffective, _, of_policies = output.err.splitlines()
     assert ineffective == "note: spec.training.optimizer has no effect; the bundle's configuration decides"
-    assert of_policies.endswith("no setting changes")
+    assert of_policies == "  data.fitSplit: true instead of unset"
 
 
 def test_the_report_of_a_run_is_regenerated(tmp_path, monkeypatch):
