@@ -33,7 +33,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
 from pydantic import BaseModel, ConfigDict, JsonValue
 
-from fedward_node.gateway.updates.weight_sums import Standing, factor_of, mask_weights
+from fedward_node.gateway.updates.weight_sums import Standing, factor_of, factor_of_first_attempt, mask_weights
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -266,6 +266,9 @@ class Masking:
         if state.healthy_sites():
             write_file(path.with_name(_LAST_SAMPLES), str(header.samples))
         factor = site.weight_factor()
+        if state.has_no_findings:
+            factors = self._folder / f"{_folder_name(token.job.uid)}.factors.json"
+            factor = factor_of_first_attempt(factors, token.attempt, header.round, factor)
         cases = plan.counted_cases(header.samples)
         if not is_adaptive:
             # This encoding sums whole cases.

@@ -7,10 +7,13 @@ receiver learns only the two sums, and the hub can neither read nor choose them.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from fedward_protocol import secure_aggregation as secagg
+from fedward_protocol.files import write_file
 from fedward_protocol.healthy_sites import weight_factor
 
 
@@ -47,3 +50,16 @@ def factor_of(masked: Mapping[str, bytes], healthy_sites: Collection[str]) -> fl
     # A site has dropped out since it sent its keys, or has sent no numbers. All sites then count as equally large.
     count = sum(site in healthy_sites for site in masked)
     return weight_factor(count, len(masked) - count)
+
+
+def factor_of_first_attempt(path: Path, attempt: int, round_number: int, factor: float) -> float:
+    """Return the factor of the attempt that first masked an update of this round, and record a new round's in `path`.
+
+    A restored hub sums a round again. With another factor, the two sums would differ by this site's update alone.
+    """
+    recorded: dict[str, tuple[int, float]] = json.loads(path.read_bytes()) if path.exists() else {}
+    first_attempt, first_factor = recorded.get(str(round_number), (attempt, factor))
+    if first_attempt != attempt:
+        return first_factor
+    write_file(path, json.dumps(recorded | {str(round_number): (attempt, factor)}))
+    return factor

@@ -71,6 +71,17 @@ async def test_a_program_that_states_no_cases_has_the_right_weight_from_its_seco
     assert (await shares_in_mean(round_))["south"] == pytest.approx(1 / 8, rel=1e-3)
 
 
+async def test_a_round_that_is_summed_again_has_the_same_weights(round_):
+    announce(round_, {"south"}, dict.fromkeys(SITES, 0))
+    await round_.agree()
+    first = await shares_in_mean(round_)
+    round_.attempt = 2
+    announce(round_, {"south"})
+    await round_.agree()
+    # With other weights, the difference of the two sums would be the update of south.
+    assert await shares_in_mean(round_) == pytest.approx(first, rel=1e-4)
+
+
 async def test_sites_count_as_equally_large_if_one_is_lost_before_it_has_sent_its_shares(round_):
     announce(round_, {"north"})
     left = SITES[:4]
