@@ -35,6 +35,7 @@ NOT_TO_THE_TRAINER = {
 NOT_TO_THE_HUB = {
     "Hello.plan": "The hub has written it.",
     "Hello.planned_epsilon": "The gateway reserves it in the hospital's ledger.",
+    "Hello.dataset_patients": "It counts single patients' cases, so that the gateway can apply minCases.",
     "PatientCounts.unscored": "It counts a small group, so that the gateway can apply minCases.",
     "Progress.loss": "The loss of one step describes a few patients.",
     "Throughput.data_wait_ratio": "It serves the hospital's own monitoring.",
