@@ -85,7 +85,7 @@ def test_the_volume_of_a_job_without_a_cohort_is_deleted_once_the_job_has_ended(
     assert recorded == [("erased", job)]
 
 
-@pytest.mark.parametrize(("line", "is_known"), [("P0017", True), ("Q9999", False)])
+@pytest.mark.parametrize(("line", "is_known"), [("P0017", True), ("P9999", False)])
 def test_the_manuals_check_warns_of_an_opt_out_that_fits_nobody(tmp_path, line, is_known):
     mask = np.pad(np.ones((12, 12), np.uint8), 10)
     for number in range(14, 20):

@@ -30,7 +30,7 @@ def model(tmp_path_factory):
 def test_training_lowers_the_loss_and_raises_dice(data, model, tmp_path):
     progress = []
     cases, *rounds = agent.run(PLAN, data, model, tmp_path, [{}, {}, {}, {"trains": False}], progress.append)
-    assert cases == {"training": 4, "validation": 1, "skipped": 0, "set_aside": 0, "traits": []}
+    assert cases == {"training": 4, "validation": 1, "skipped": 0, "set_aside": 0, "traits": [], "dataset_patients": {}}
     assert [(each["samples"], each["steps"]) for each in rounds[:3]] == [(4, 12)] * 3
     assert rounds[2]["loss"] < rounds[0]["loss"]
     assert rounds[3]["metrics"]["dice"][0] > rounds[0]["metrics"]["dice"][0] + 0.2
