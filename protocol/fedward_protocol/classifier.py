@@ -36,10 +36,11 @@ MULTI_LEVEL_DEPTH = -LEVELS[0]
 HEAD_TENSORS = ("head.", "features.", "squares.", SOLVER)
 """The prefixes of all tensors of a linear head."""
 METRICS = ("auc", "accuracy", "log_loss")
+MOST_SCORED_CLASSES = 256
+"""The most classes or regions for which an evaluation has histograms."""
 THRESHOLD = 0.5
 """The probability from which a class is predicted, if no threshold has been chosen."""
 _ONLY_FOR_A_HEAD = "applies to a linear head only; for fine-tuning set training.optimizer.weightDecay"
-_MAX_SCORED_CLASSES = 256
 _MAX_KEY_LENGTH = 56
 
 
@@ -368,8 +369,8 @@ def _target_conflicts(data: Data) -> Iterator[tuple[str, str]]:
             yield "data.targets", f"two classes of {target.name} differ only in their spelling; remove one"
         elif target.threshold is not None and len(target.classes) > 2:
             yield "data.targets", f"{target.name} has more than two classes, so it takes no threshold; remove it"
-    if sum(logit_counts(data)) > _MAX_SCORED_CLASSES:
-        yield "data.targets", f"a job takes {_MAX_SCORED_CLASSES} classes at most; divide the targets among several"
+    if sum(logit_counts(data)) > MOST_SCORED_CLASSES:
+        yield "data.targets", f"a job takes {MOST_SCORED_CLASSES} classes at most; divide the targets among several"
 
 
 def _faults_of_weights(data: Data) -> Iterator[str]:

@@ -26,7 +26,7 @@ from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Ancestor, Plan
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.scores.marked_sizes import sized_regions
+from fedward_protocol.scores.sized_regions import sized_regions
 from fedward_protocol.tensors import TensorFile
 
 _WEIGHTS = "models/model.safetensors"

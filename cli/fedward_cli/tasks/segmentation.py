@@ -11,7 +11,7 @@ from fedward_cli.tasks.row import TaskCommands, Thresholds
 from fedward_protocol import probe
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.brats import is_brats, spelt_out
-from fedward_protocol.scores.marked_sizes import sized_regions
+from fedward_protocol.scores.sized_regions import sized_regions
 
 if TYPE_CHECKING:
     from fedward_cli.folders.run import Folder

@@ -12,7 +12,7 @@ from pydantic import Field
 
 from fedward_protocol.kept_models import Probability
 from fedward_protocol.plan import Data, Frozen, JobIdentity, LabelValue, Model, Network, Plan, Rounds, Training
-from fedward_protocol.scores.marked_sizes import sized_regions
+from fedward_protocol.scores.sized_regions import sized_regions
 
 DESCRIPTION = "configs/fedward.json"
 

@@ -14,7 +14,7 @@ from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan, secure_quorum
-from fedward_protocol.scores.marked_sizes import sized_regions
+from fedward_protocol.scores.sized_regions import sized_regions
 from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 

@@ -16,9 +16,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.plan import Plan
 from fedward_protocol.plan.base import MAX_SMALLEST_SIZE
-from fedward_protocol.scores.brats import is_brats
 from fedward_protocol.scores.estimates.histograms import (
     LAST_BIN,
     SATURATED_BINS,
@@ -31,7 +29,7 @@ from fedward_protocol.scores.estimates.histograms import (
     probability_at,
     protect,
 )
-from fedward_protocol.scores.estimates.predictions import MOST_CLASSES, Floats, Predictions, number_patients
+from fedward_protocol.scores.estimates.predictions import Floats, Predictions, number_patients
 from fedward_protocol.scores.estimates.roc import per_class, spread
 from fedward_protocol.scores.estimates.thresholds import best_run, youden_by_bin
 
@@ -87,15 +85,6 @@ class MarkedSizes:
                 raise ValueError("marked sizes have an impossible number of unmarked scans")
             for cell in _split_off_unmarked(group, unmarked).cells:
                 cell.check()
-
-
-def sized_regions(plan: Plan) -> tuple[str, ...]:
-    """Return the regions for which a job answers whether a scan has them. In BraTS, every patient is ill."""
-    task = plan.model.built_in_task
-    regions = plan.data.region_names
-    if task is None or not task.has_regions or is_brats(regions) or len(regions) > MOST_CLASSES:
-        return ()
-    return regions
 
 
 def is_positive(size: float, smallest: float) -> bool:

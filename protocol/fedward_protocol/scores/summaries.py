@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 
+from fedward_protocol.classifier import MOST_SCORED_CLASSES
 from fedward_protocol.datasets.unsuitable_scans import CAUSES
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import MOST_METRICS, MOST_REGIONS, is_metric_name
@@ -15,7 +16,6 @@ from fedward_protocol.scores.estimates.histograms import MOST_CELLS, MOST_MISTAK
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
-from fedward_protocol.scores.estimates.predictions import MOST_CLASSES
 from fedward_protocol.scores.estimates.rounding import RoundedSum
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
 from fedward_protocol.scores.marked_sizes import MarkedSizes
@@ -104,8 +104,10 @@ class Summaries:
         histograms = [*self.histograms.values(), *(each.histogram for each in self.marked_sizes.values())]
         cells = sum(len(each.positive.cells) + len(each.negative.cells) for each in histograms)
         classes = {*self.histograms, *self.noisy.classes, *self.marked_sizes}
-        if len(classes) > MOST_CLASSES or cells > MOST_CELLS:
-            raise RefusedError(Reason.BAD_METRICS, f"histograms take {MOST_CLASSES} classes and {MOST_CELLS} cells")
+        if len(classes) > MOST_SCORED_CLASSES or cells > MOST_CELLS:
+            raise RefusedError(
+                Reason.BAD_METRICS, f"histograms take {MOST_SCORED_CLASSES} classes and {MOST_CELLS} cells"
+            )
         # Unlike a metric's name, that of a class may begin with a digit.
         if not all(is_metric_name(f"c{name}") for name in classes):
             raise RefusedError(Reason.BAD_METRICS, "a class with an invalid name")
@@ -114,7 +116,7 @@ class Summaries:
             raise RefusedError(Reason.BAD_METRICS, "sums of a metric that is not reported")
         if len(self.noisy.means) > MOST_METRICS or not all(map(is_metric_name, self.noisy.means)):
             raise RefusedError(Reason.BAD_METRICS, "noisy sums of too many metrics, or of one with an invalid name")
-        if len(self.subgroups) > MOST_SUBGROUP_COLUMNS * MOST_SUBGROUPS * MOST_CLASSES:
+        if len(self.subgroups) > MOST_SUBGROUP_COLUMNS * MOST_SUBGROUPS * MOST_SCORED_CLASSES:
             raise RefusedError(Reason.BAD_METRICS, "more subgroups than a plan can have")
         self._check_presence()
         try:

@@ -42,7 +42,7 @@ from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.base import MAX_SMALLEST_SIZE
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.marked_sizes import sized_regions
+from fedward_protocol.scores.sized_regions import sized_regions
 from fedward_protocol.tensors import chunk_data
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 
-from fedward_protocol.classifier import scored_classes
+from fedward_protocol.classifier import MOST_SCORED_CLASSES, scored_classes
 from fedward_protocol.crashes import code_lines
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.patient_counts import Characteristic, characteristics_of
@@ -20,9 +20,8 @@ from fedward_protocol.plan import Filter, Plan
 from fedward_protocol.plan.deep_supervision import covering_heads
 from fedward_protocol.privacy import score_noise
 from fedward_protocol.privacy.score_noise import NoisyScores
-from fedward_protocol.scores.estimates.predictions import MOST_CLASSES
-from fedward_protocol.scores.marked_sizes import sized_regions
 from fedward_protocol.scores.presence import presence_names
+from fedward_protocol.scores.sized_regions import sized_regions
 
 PROGRESS_PER_SECOND = 2.0
 PROGRESS_BURST = 40
@@ -277,7 +276,7 @@ class Allowance:
             most_metrics=most_metrics if limits.max_metrics is None else min(most_metrics, limits.max_metrics),
             has_moments=limits.intervals,
             has_gains=bool(plan.evaluation.train_alone) and limits.train_alone,
-            most_classes=MOST_CLASSES if limits.max_classes is None else limits.max_classes,
+            most_classes=MOST_SCORED_CLASSES if limits.max_classes is None else limits.max_classes,
             exports=frozenset(each for each in exports if each not in secret),
             noise=noise,
             has_scores=has_valid_noise and not lacks_noise,

@@ -8,9 +8,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from fedward_protocol.classifier import THRESHOLD
-
-MOST_CLASSES = 256
+from fedward_protocol.classifier import MOST_SCORED_CLASSES, THRESHOLD
 
 Floats = NDArray[np.float64]
 
@@ -49,8 +47,8 @@ def by_class(
         raise ValueError("some scores are NaN: check the inputs, and whether training has diverged")
     if probabilities.min() < 0 or probabilities.max() > 1:
         raise ValueError("scores must be probabilities from 0 to 1: apply sigmoid or softmax to logits")
-    if width > MOST_CLASSES:
-        raise ValueError(f"scores of {width} classes, {MOST_CLASSES} at most: pass the shape (cases, classes)")
+    if width > MOST_SCORED_CLASSES:
+        raise ValueError(f"scores of {width} classes, {MOST_SCORED_CLASSES} at most: pass the shape (cases, classes)")
 
     is_exclusive = truth.shape[1] == 1
     if width == 1:
