@@ -44,7 +44,7 @@ apiVersion: fedward.io/v1alpha1
 kind: SitePolicy
 metadata: {{name: north}}
 spec:
-  datasets: [{{name: data, volume: {{hostPath: {{path: north}}}}}}]
+  datasets: [{{name: data, volume: {{hostPath: {{path: north}}}}, share: statistics}}]
   privacy: {{exactResults: true, minCases: 0, evaluation: {{subgroups: [sex]}}}}
   keepModels: 1
 """

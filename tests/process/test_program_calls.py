@@ -10,6 +10,8 @@ from tests.process.in_process import fedward
 
 from fedward_cli.records import read_result
 
+pytestmark = [pytest.mark.process, pytest.mark.extended]
+
 PROGRAM = """
 # The labels liver and spleen are listed in dataset.json, and federation.cases() would convert them.
 import sys

@@ -81,9 +81,9 @@ def check_model(path, sites, tolerance=1e-5):
 @pytest.mark.extended
 def test_the_masks_of_the_last_release_cancel_todays(tmp_path):
     old = ["gateway-east", "trainer-east", "gateway-north"]
-    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true", "training.weightCap=1024")
+    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
     check_model(model, SITES)
-    assert [updates[site].nbytes for site in SITES] == pytest.approx([23 * HEAD_NBYTES] * 3, rel=0.001)
+    assert [updates[site].nbytes for site in SITES] == pytest.approx([HEAD_NBYTES] * 3, abs=100)
 
 
 @pytest.mark.extended
