@@ -92,7 +92,18 @@ def federation(bare, mlflow):
 
 
 @pytest.fixture(scope="module")
-def pausing(federation):
+def plain_folders(bare):
+    """Take the declared split out of the hospitals' folders, because it would stop a toy program that ignores it."""
+    splits = {path: path.read_bytes() for path in bare.folder.glob("data/*/split.json")}
+    for path in splits:
+        path.unlink()
+    yield
+    for path, content in splits.items():
+        path.write_bytes(content)
+
+
+@pytest.fixture(scope="module")
+def pausing(federation, plain_folders):
     """The `model` of a job without torch, which stays in round N while a site's data folder has a file `pause-N`."""
     files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
     federation.hub.kubectl("create", "configmap", "pausing", "-n", RESEARCH, *files)

@@ -8,7 +8,7 @@ from tests.process.toy_federation import CRASH, CRASHING, PROGRAM, PROJECT, SAVI
 
 from fedward_operator.conditions import find
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+pytestmark = [pytest.mark.e2e, pytest.mark.thorough, pytest.mark.usefixtures("plain_folders")]
 
 ALONE = {"count": 1, "quorum": 1, "minSites": 1, "deadline": "5m"}
 SCRIPT = {"configMap": "code", "entry": PROGRAM.name}

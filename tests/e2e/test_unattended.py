@@ -8,7 +8,7 @@ from hack.kube.waiting import wait_until
 
 from fedward_operator import naming
 
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
+pytestmark = [pytest.mark.e2e, pytest.mark.thorough, pytest.mark.usefixtures("plain_folders")]
 
 SITES = ("north", "south")
 PROGRAMS = ("process/toy_program.py", "process/pausing_program.py", "e2e/unreliable_program.py")

@@ -17,7 +17,7 @@ from hack.kube.waiting import wait_until
 from tests import releases
 from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM
 
-pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
+pytestmark = [pytest.mark.e2e, pytest.mark.upgrade, pytest.mark.usefixtures("plain_folders")]
 
 NEW = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 # Images are told apart by their tags, so the previous release is the last one with another version than the checkout.
