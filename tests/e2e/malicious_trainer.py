@@ -82,8 +82,7 @@ def open_session(gateway: str, **wrong: object) -> str:
 def main(site: str, *addresses: str) -> None:
     """Try everything, and print the results."""
     gateway = f"{os.environ['FEDWARD_GATEWAY_SERVICE_HOST']}:8443"
-    forged = bytearray(Path("/job/job-token").read_bytes())
-    forged[len(forged) // 2] ^= 1
+    forged = Path("/job/job-token").read_bytes().replace(b"brats", b"other")  # well formed, for another dataset
     own = {"own": site}
     result = {
         "gateway": connect(gateway),
@@ -95,7 +94,7 @@ def main(site: str, *addresses: str) -> None:
             "for another job": open_session(gateway, **own, uid="00000000-0000-0000-0000-000000000000"),
             "for another attempt": open_session(gateway, **own, attempt=7),
             "with another plan": open_session(gateway, **own, change=(b'"seed":', b'"seed": 1')),
-            "with a forged token": open_session(gateway, **own, token=bytes(forged)),
+            "with a forged token": open_session(gateway, **own, token=forged),
             "without a token": open_session(gateway, **own, without_token=True),
         },
     }
