@@ -69,9 +69,12 @@ class Reason(StrEnum):
     LOCAL_LAYERS_LOST = "LocalLayersLost"
     METRICS_UNCOUNTED = "MetricsUncounted"
     TRAINING_FAILED = "TrainingFailed"
+    # why a job waits
+    UPGRADE_NEEDED = "UpgradeNeeded"
+    SUM_BLOCKED = "SumBlocked"
     # outcomes of a job
     QUORUM_LOST = "QuorumLost"
-    MASKS_LOST = "MasksLost"
+    MASKS_LOST = "MasksLost"  # only in stored jobs
     DEADLINE_EXCEEDED = "DeadlineExceeded"
     BACKOFF_LIMIT_EXCEEDED = "BackoffLimitExceeded"
     CANCELLED = "Cancelled"
@@ -134,8 +137,10 @@ _SENTENCES: dict[Reason, str] = {
         "the program's metrics need a number of cases, such as federation.validation_cases = len(validation_set)"
     ),
     Reason.TRAINING_FAILED: "local training failed",
+    Reason.UPGRADE_NEEDED: "secure aggregation waits for sites that run an earlier release",
+    Reason.SUM_BLOCKED: "secure aggregation cannot sum the round at present",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",
-    Reason.MASKS_LOST: "too few sites are left to unmask the round; the next attempt repeats it with the others",
+    Reason.MASKS_LOST: "too few sites were left to unmask a round",
     Reason.DEADLINE_EXCEEDED: "the job ran longer than activeDeadlineSeconds",
     Reason.BACKOFF_LIMIT_EXCEEDED: "a process failed more often than backoffLimit allows",
     Reason.CANCELLED: "the job was cancelled",

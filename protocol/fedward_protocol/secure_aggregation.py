@@ -1,46 +1,29 @@
-"""Secure aggregation: what gateways and the aggregator compute alike.
+"""Secure aggregation: how a round's update becomes a vector of integers for `secure_sum`, and the total their mean.
 
-Bonawitz et al.: Practical Secure Aggregation for Privacy-Preserving Machine Learning. CCS 2017.
-https://eprint.iacr.org/2017/281
-
-An update is a vector of 32-bit integers: from word 1 on, the weighted values in the order of the update's layout. Sums
-and masks are taken modulo 2³². The site's weight is summed too, in one of two encodings:
-
-- In the adaptive encoding, it is a number of 256 bits with masks of its own. The hub fits the ranges of the values to
-  the last round's sum of weights. If an update does not fit, the round's masking is repeated with wider ranges.
-- In the fixed encoding, the only one of release 0.12, word 0 is the number of training cases. Where weights are a power
-  of the cases, a last word has the weight. Values are scaled by the weights' cap, and must fit.
-
-A round's first masking in the adaptive encoding can have a `Compaction`, which omits tensors and halves words. If an
-update does not fit it, the masking is repeated in the full encoding, which is the adaptive one without a compaction.
-
-The secret sharing is our own, because `cryptography` has none and PyCryptodome shares only 16 bytes. Flower's SecAgg+
-draws its masks from a seed of 32 bits, which a hub can try out.
+The vector has the site's weight, and then the update's values times that weight, in fixed point. The hub fits each
+tensor's range to the model and to the last round's sum of weights, and widens it where a member asks for that. It can
+also propose a `Compaction`, which omits tensors and halves words. That is used only if all updates fit it.
 """
 
 from __future__ import annotations
 
-import hashlib
-import json
 import math
-import secrets
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from statistics import median_low
 
 import numpy as np
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
-from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
-from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-from numpy.typing import NDArray
 
 from fedward_protocol.classifier import changed_rows, has_exact_head
-from fedward_protocol.normalisation import is_statistic, is_transferred_as_statistic
+from fedward_protocol.encodings.updates import unshared_tensors
+from fedward_protocol.normalisation import added_local_tensors, is_statistic, is_transferred_as_statistic
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.profiles import PROFILES
-from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.secure_sum.masks import Mask, Words
+from fedward_protocol.secure_sum.total import Total
 from fedward_protocol.tensors import (
+    CHUNK,
     LARGEST_COMPONENT_VOTES,
     BlockSource,
     Layout,
@@ -49,40 +32,33 @@ from fedward_protocol.tensors import (
     Values,
     blocks,
 )
-from fedward_protocol.tied_tensors import read_aliases
+from fedward_protocol.tied_tensors import read_aliases, unsent_aliases
 from fedward_protocol.wire import federation_pb2 as pb
-
-Words = NDArray[np.uint32]
 
 SHARED_NOISE_EXPONENT = 6
 """With shared noise, all tensors have the fixed-point range ±2 to this power.
 
 It is a constant, because a hub that could choose the range could have the noise rounded away.
 """
-MAX_REPEATS = 2
-"""How often a round's masking may begin again. One repeat is enough, unless a trainer has lost its update meanwhile."""
+MAX_EXPONENT = 256
+"""A wider range than any float32 can need, at any weight."""
+MAX_TOTAL_WEIGHT = 2.0**40
+ABSURD = 100.0
+"""An update is left out if its norm is over this many times the expected one, and also exceeds the model's norm."""
 WIDENING_STEP = 4
 """A site asks for a wider range in multiples of this many bits, so that the hub learns only an order of magnitude."""
-SHARE_NBYTES = 66
-"""The length of one share of a secret."""
-WEIGHT_NBYTES = 32
-"""The length of a masked weight. Any real sum leaves its upper half empty, which shows that the masks cancel out."""
 MAX_NARROWING = 16
 """The most bits by which the range of a narrow tensor can shrink. Its words are then as fine as full ones."""
 
 _MIN_NARROW_SIZE = 1024
 """The largest change in a smaller tensor varies too much from round to round to set a range."""
-_LOWER_HALF = np.uint32(0xFFFF)
-_UPPER_HALF = ~_LOWER_HALF
-_WEIGHT_UNIT = 2.0**-32
-_WEIGHT_MODULUS = 1 << (8 * WEIGHT_NBYTES)
-_WORD_OF_WEIGHT = 2**66
-"""The place in a mask's stream from which a weight is masked, far beyond any model's values."""
+_WEIGHT_UNIT = 2.0**-24
+_WEIGHT_WORDS = 2
+"""The words of 64 bits with which a vector begins: the weight, and a zero that shows whether the masks cancel out."""
 _USUAL_CASES = 1024
-"""The adaptive encoding allows for sites of this size until the sum of the weights is known."""
-_PRIME = 2**521 - 1
-_SECRET_NBYTES = 32
-_WORDS_PER_BLOCK = 4  # of AES
+"""The ranges allow for sites of this size until the sum of the weights is known."""
+_WIDE = np.dtype("<u4")
+_NARROW = np.dtype("<u2")
 _HEADROOM = 3
 """A tensor's fixed-point range is about 2 to this power times the tensor's largest magnitude."""
 _USUAL_SHARE_OF_CAP = 1 / 32
@@ -113,10 +89,6 @@ class Compaction:
     def __bool__(self) -> bool:
         return bool(self.tied or self.unchanged or self.narrow)
 
-    def canonical(self) -> bytes:
-        """Return bytes that are equal only for equal compactions."""
-        return json.dumps([sorted(self.tied), sorted(self.unchanged), sorted(self.narrow.items())]).encode()
-
 
 FULL = Compaction()
 
@@ -135,150 +107,30 @@ def can_be_unchanged(plan: Plan, name: str) -> bool:
     return name not in (*PROFILES, LARGEST_COMPONENT_VOTES)
 
 
-def reference_weight(plan: Plan, *, is_adaptive: bool) -> float:
+def reference_weight(plan: Plan) -> float:
     """Return the weight of a site whose values fill the ranges that the hub sends. A lighter site has more room."""
     rule = plan.aggregation
-    if not is_adaptive or shared_noise.settings_of(plan):
+    if shared_noise.settings_of(plan):
         return rule.weight_of(plan.weight_cap or _USUAL_CASES)
     # An exponent above 1 must not raise it, because the rounding of small sites' values grows with it.
     return min(rule.weight_of(plan.counted_cases(_USUAL_CASES)), _USUAL_CASES)
 
 
-def round_context(plan: Plan, attempt: int, round_number: int, repeat: int = 0) -> bytes:
-    """Return the bytes that identify one masking of a job's round, to which keys, masks and signatures are bound."""
-    masking = f"{attempt}/{round_number}/{repeat}" if repeat else f"{attempt}/{round_number}"
-    return b"fedward secure aggregation 1\n" + plan.digest() + f"{masking}\n".encode()
+def stands_out(length: float, others: Sequence[float]) -> bool:
+    """Return whether an update is so much longer than the other members' that its site may abstain from their sum.
 
-
-def update_context(
-    context: bytes, model_digest: bytes, ranges: Sequence[int], *, is_adaptive: bool, compaction: Compaction = FULL
-) -> bytes:
-    """Extend a round's `context` by the model's digest and the fixed-point ranges, for deriving pairwise masks.
-
-    Masks then cancel only between sites that received the same model, ranges and compaction. Otherwise the hub could
-    send different ones, so that only one site's update is not zero.
+    The site checks this itself. Otherwise a hub could have sound updates left out, and subtract two sums.
     """
-    encoding = b"adaptive" + compaction.canonical() if is_adaptive else b""
-    return context + model_digest + str(list(ranges)).encode() + encoding
+    return length > ABSURD * median_low(others)
 
 
-def derive(key: bytes, purpose: bytes, length: int = 16) -> bytes:
-    """Derive a key with HKDF-SHA256."""
-    return HKDF(hashes.SHA256(), length, salt=None, info=purpose).derive(key)
-
-
-def agree(private: bytes, public: bytes, purpose: bytes) -> bytes:
-    """Derive the key that two sites share, from one's private and the other's public X25519 key.
-
-    Raises:
-        ValueError: the public key is invalid.
-    """
-    shared = X25519PrivateKey.from_private_bytes(private).exchange(X25519PublicKey.from_public_bytes(public))
-    return derive(shared, purpose)
-
-
-def split(secret: bytes, threshold: int, count: int) -> list[bytes]:
-    """Split 32 bytes into `count` shares, any `threshold` of which restore them (Shamir, 1979)."""
-    coefficients = [int.from_bytes(secret), *(secrets.randbelow(_PRIME) for _ in range(threshold - 1))]
-    values = (sum(c * pow(x, power, _PRIME) for power, c in enumerate(coefficients)) for x in range(1, count + 1))
-    return [(value % _PRIME).to_bytes(SHARE_NBYTES) for value in values]
-
-
-def combine(shares: Mapping[int, bytes]) -> bytes:
-    """Restore a secret from enough shares, each keyed by its index in the list that `split` returned.
-
-    Raises:
-        ValueError: they are not shares of one secret.
-    """
-    total = 0
-    for place, share in shares.items():
-        others = [other for other in shares if other != place]
-        numerator = math.prod(other + 1 for other in others)
-        denominator = math.prod(other - place for other in others)
-        total += int.from_bytes(share) * numerator * pow(denominator, -1, _PRIME)
-    if (secret := total % _PRIME) >> (8 * _SECRET_NBYTES):
-        raise ValueError("the shares do not belong together")
-    return secret.to_bytes(_SECRET_NBYTES)
-
-
-@dataclass(frozen=True, slots=True)
-class Mask:
-    """A stream of random 32-bit integers from AES-128-CTR that hides an update by being added or subtracted."""
-
-    key: bytes
-    is_negative: bool = False
-
-    def add_to(self, words: Words, first: int, *, is_narrow: bool = False) -> None:
-        """Apply the mask in place to `words`, the part of the vector that begins at the index `first`."""
-        stream = self._words(first, words.size)
-        if is_narrow:
-            stream = stream & _UPPER_HALF
-        (np.subtract if self.is_negative else np.add)(words, stream, out=words)
-
-    def round_to_upper_half(self, words: Words, first: int) -> None:
-        """Round `words` in place at random, so that a small site's values count on average even below one step."""
-        words += self._words(first, words.size) & _LOWER_HALF
-        words &= _UPPER_HALF
-
-    @property
-    def of_weight(self) -> int:
-        """The number that this mask adds to a weight in the adaptive encoding."""
-        number = int.from_bytes(self._words(_WORD_OF_WEIGHT, WEIGHT_NBYTES // 4).tobytes())
-        return -number if self.is_negative else number
-
-    def _words(self, first: int, count: int) -> Words:
-        block, skipped = divmod(first, _WORDS_PER_BLOCK)
-        stream = Cipher(algorithms.AES128(self.key), modes.CTR(block.to_bytes(16))).encryptor()
-        return np.frombuffer(stream.update(bytes(4 * (skipped + count))), "<u4")[skipped:]
-
-
-def rounding_stream(update: BlockSource, model: Layout, site: str, round_number: int) -> Mask:
-    """Return the random numbers that round the narrow words of a site's filtered update.
-
-    They must be secret: a hub that knew where only one site can round up would read that site's values from the sum.
-    They follow from the update, so that a rerun gives the same model, and the ε of its noise covers them.
-    """
-    digest = hashlib.sha256(f"{site}/{round_number}\n".encode())
-    for name, start, stop in blocks(model):
-        if not is_statistic(name):
-            digest.update(np.ascontiguousarray(update.read(name, start, stop)).data)
-    return Mask(derive(digest.digest(), b"rounding"))
-
-
-def mask_weight(weight: float, masks: Iterable[Mask]) -> bytes:
-    """Encode a site's weight for the adaptive encoding, and add the masks."""
-    masked = round(weight / _WEIGHT_UNIT) + sum(mask.of_weight for mask in masks)
-    return (masked % _WEIGHT_MODULUS).to_bytes(WEIGHT_NBYTES)
-
-
-def sum_weights(masked: Iterable[bytes], masks: Iterable[Mask]) -> float | None:
-    """Return the sum of masked weights, given the masks that unmask it; None if the masks do not cancel out."""
-    total = (sum(map(int.from_bytes, masked)) + sum(mask.of_weight for mask in masks)) % _WEIGHT_MODULUS
-    if not 0 < total < math.isqrt(_WEIGHT_MODULUS):
-        return None
-    return total * _WEIGHT_UNIT
-
-
-def pairwise(site: str, private: bytes, others: Mapping[str, bytes], context: bytes) -> list[Mask]:
-    """Return the masks that a site shares with others, given their public keys; they cancel out in the sum."""
-    return [Mask(agree(private, public, context), other < site) for other, public in others.items() if other != site]
-
-
-def exponents(
-    model: TensorFile, plan: Plan | None = None, *, has_fine_ranges: bool = False, has_wide_biases: bool = False
-) -> list[int]:
-    """Return for each tensor the exponent e of its fixed-point range: an update's values must lie within ±2^e.
-
-    The ranges of an open round are computed again after a restart, also by a later release, so they must never change
-    without a new argument. The aggregator's journal records which of them a round has.
-    """
+def exponents(model: TensorFile, plan: Plan | None = None) -> list[int]:
+    """Return for each tensor the exponent e of its fixed-point range: an update's values must lie within ±2^e."""
     layout = model.layout.encoded("fp32")
     private = plan.training.differential_privacy if plan else None
     if private and private.shared_noise:
         return [SHARED_NOISE_EXPONENT] * len(layout.specs)
-    largest = {
-        spec.name: _least_magnitude(spec.name, layout, has_fine_ranges, has_wide_biases) for spec in layout.specs
-    }
+    largest = {spec.name: _least_magnitude(spec.name, layout) for spec in layout.specs}
     for name, start, stop in blocks(layout):
         values = model.read(name, start, stop)
         largest[name] = max(largest[name], float(values.max()), -float(values.min()))
@@ -286,9 +138,9 @@ def exponents(
     return [math.ceil(math.log2(value)) + headroom for value in largest.values()]
 
 
-def _least_magnitude(name: str, layout: Layout, has_fine_ranges: bool, has_wide_biases: bool) -> float:
+def _least_magnitude(name: str, layout: Layout) -> float:
     """Return the magnitude that sets a tensor's range while its own values are smaller."""
-    if has_wide_biases and name.endswith(".bias"):
+    if name.endswith(".bias"):
         # A bias starts at zero, and SGD with nnU-Net's momentum can move it by nearly 3 in a long first round.
         return 1.0
     if not is_transferred_as_statistic(name) or name in PROFILES:
@@ -296,7 +148,7 @@ def _least_magnitude(name: str, layout: Layout, has_fine_ranges: bool, has_wide_
     # A wider range would round a pretrained encoder's smallest variances by as much as their own size.
     # This one has room for scans whose intensities spread ten times as widely as normalised ones.
     has_unit = f"{name.rpartition('.')[0]}.unit" in layout.offsets
-    if has_fine_ranges and (has_unit or name == LARGEST_COMPONENT_VOTES):
+    if has_unit or name == LARGEST_COMPONENT_VOTES:
         return 4.0
     # A new network's statistics are zeros and ones, whatever its data are like.
     return 128.0
@@ -313,7 +165,13 @@ def headroom_for_sum(plan: Plan, total_weight: float) -> int:
     if shared_noise.settings_of(plan):
         return 0
     heaviest = min(total_weight, plan.aggregation.weight_of(plan.weight_cap or math.inf))
-    return math.ceil(math.log2(max(1.0, heaviest / reference_weight(plan, is_adaptive=True))))
+    return math.ceil(math.log2(max(1.0, heaviest / reference_weight(plan))))
+
+
+def widen(model: Layout, ranges: Sequence[int], bits: Mapping[str, int]) -> list[int]:
+    """Return the ranges of a model's tensors after some of them have grown by these `bits`."""
+    specs = model.encoded("fp32").specs
+    return [exponent + bits.get(spec.name, 0) for spec, exponent in zip(specs, ranges, strict=True)]
 
 
 def resolution(plan: Plan, exponent: int) -> float:
@@ -330,127 +188,169 @@ def largest_changes(update: BlockSource, model: Layout) -> dict[str, float]:
     return peaks
 
 
-class FixedPoint:
-    """Converts an update's values to and from 32-bit integers, scaled so that their sum over all sites cannot overflow.
+def encode_weights(*weights: float) -> Words:
+    """Return weights as words of 64 bits. Sums below `MAX_TOTAL_WEIGHT` can be decoded."""
+    return np.array([round(weight / _WEIGHT_UNIT) for weight in weights], "<u8")
+
+
+def decode_weights(words: Words) -> list[float]:
+    return [int(word) * _WEIGHT_UNIT for word in words]
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """The elements `span` of a tensor, which begin at the byte `offset` of the vector."""
+
+    span: range
+    offset: int
+    dtype: np.dtype[np.unsignedinteger]
+
+
+class UpdateVector:
+    """The place and the scale of an update's values in the vector of a secure sum. No sum over all sites overflows.
 
     Args:
-        layout: The layout of an update. Its order does not depend on the file that the hub sends as the model.
-        ranges: For each tensor the exponent e, such that a site with the reference weight has the range ±2^e.
-        weight_factor: Lowers the weight of a site without findings, in the adaptive encoding.
+        model: The layout of the round's model.
+        ranges: For each tensor, in the order of their names, the exponent e such that a site with the reference weight
+            has the range ±2^e.
+
+    Attributes:
+        nbytes: The length of the vector.
+        aliases: The tensors that are omitted because they repeat another one, each with that one's name.
     """
 
     def __init__(
-        self,
-        plan: Plan,
-        layout: Layout,
-        ranges: Sequence[int],
-        *,
-        is_adaptive: bool,
-        weight_factor: float = 1.0,
-        compaction: Compaction = FULL,
+        self, plan: Plan, model: Layout, round_number: int, ranges: Sequence[int], compaction: Compaction = FULL
     ) -> None:
         self.compaction = compaction
-        self._weight_factor = weight_factor
-        self._sites = len(plan.training_sites)
-        self._rule = plan.aggregation
-        self._reference_weight = reference_weight(plan, is_adaptive=is_adaptive)
-        self._limit = 2**31 / self._sites * (1 - 2**-20)
-        self._weight_unit = self._reference_weight / ((2**32 - 1) // self._sites)
-        self._units = {
-            spec.name: resolution(plan, exponent) for spec, exponent in zip(layout.specs, ranges, strict=True)
-        }
-        starts = np.cumsum([1, *(spec.size for spec in layout.specs)]).tolist()
-        self._starts = dict(zip(self._units, starts, strict=False))
-        self.weight_word: int | None = None if self._rule.exponent == 1 else starts[-1]
-        """The index of the weight in the fixed encoding; None if the number of training cases is the weight."""
+        self._model = model
+        self._reference_weight = reference_weight(plan)
+        self._limit = 2**31 / len(plan.training_sites) * (1 - 2**-20)
+        specs = model.encoded("fp32").specs
+        self._units = {spec.name: resolution(plan, exponent) for spec, exponent in zip(specs, ranges, strict=True)}
+        tied = {alias: name for alias, name in read_aliases(model).items() if alias in compaction.tied}
+        self.aliases = unsent_aliases(model, plan.model) | tied
 
-    def word(self, name: str, start: int) -> int:
-        """Return the index in the masked vector of element `start` of the tensor `name`."""
-        return int(self._starts[name]) + start
+        omitted = unshared_tensors(model, plan.model) | added_local_tensors(model, plan.model)
+        omitted |= compaction.unchanged | self.aliases.keys()
+        spans = sent_spans(plan, model, round_number)
+        self._parts: dict[str, _Part] = {}
+        self.nbytes = 8 * _WEIGHT_WORDS
+        # The narrow words come last, so that all words are aligned.
+        for spec in sorted(specs, key=lambda spec: spec.name in compaction.narrow):
+            if spec.name in omitted:
+                continue
+            dtype = _NARROW if spec.name in compaction.narrow else _WIDE
+            span = spans.get(spec.name, range(spec.size))
+            self._parts[spec.name] = _Part(span, self.nbytes, dtype)
+            self.nbytes += len(span) * dtype.itemsize
 
-    def encode_weight(self, samples: int) -> Words:
-        """Encode the weight of a site with this number of `samples`, which is at most the cap, as one word."""
-        return word(round(self._rule.weight_of(samples) / self._weight_unit))
+    def describe(self) -> bytes:
+        """Return bytes that are equal only if each word means the same.
 
-    def decode_weight(self, total: int) -> float:
-        """Convert the sum of the sites' encoded weights back into the sum of their weights."""
-        return total * self._weight_unit
+        The masks are bound to them. Otherwise a hub could have a word be zero at all sites but one.
+        """
+        parts = [(name, part.span, part.offset, self._unit(name)) for name, part in self._parts.items()]
+        return repr((parts, self.nbytes)).encode()
 
-    def share_in_use(self, weight: float) -> float:
-        """Return the share of the integers' range that sites with this sum of weights use for their values."""
-        return weight / (self._reference_weight * self._sites)
+    def _unit(self, name: str) -> float:
+        """Return the value of one step of a word of 32 bits, at a site with the reference weight."""
+        return self._units[name] / 2.0 ** self.compaction.narrow.get(name, 0)
 
-    def missing_bits(self, peaks: Mapping[str, float], samples: int) -> dict[str, int]:
+    def _largest_word(self, name: str, peak: float, weight: float) -> float:
+        """Return the largest word of a tensor in the full encoding, with a margin for the rounding of float32."""
+        return peak * weight / self._reference_weight / self._units[name] * (1 + 2**-20)
+
+    def missing_bits(self, peaks: Mapping[str, float], weight: float) -> dict[str, int]:
         """Return the tensors that do not fit the full encoding, with the bits by which their ranges must grow.
 
         `peaks` are an update's `largest_changes`.
         """
         missing = {}
         for name, peak in peaks.items():
-            excess = self._largest_word(name, peak, samples) / self._limit
+            excess = self._largest_word(name, peak, weight) / self._limit
             if excess > 1:
                 missing[name] = WIDENING_STEP * math.ceil(math.log2(excess) / WIDENING_STEP)
         return missing
 
-    def fits_compaction(self, update: BlockSource, model: Layout, peaks: Mapping[str, float], samples: int) -> bool:
+    def fits_compaction(self, update: BlockSource, peaks: Mapping[str, float], weight: float) -> bool:
         """Return whether the compaction omits nothing of an update, and the sum of its narrow words cannot overflow."""
         compaction = self.compaction
-        aliases = read_aliases(model)
+        narrow_limit = self._limit - 2**16  # a narrow word may still be rounded away from zero
         for name, peak in peaks.items():
-            largest = self._largest_word(name, peak, samples)
+            largest = self._largest_word(name, peak, weight)
             if name in compaction.unchanged and largest >= 0.5:
                 return False
-            if name in compaction.narrow and largest * self._narrowing(name) > self._limit_of(name):
+            if name in compaction.narrow and largest * 2.0 ** compaction.narrow[name] > narrow_limit:
                 return False
-        for name, start, stop in blocks(model):
+        for name, start, stop in blocks(self._model):
             if name not in compaction.tied:
                 continue
-            if name not in aliases:
+            if name not in self.aliases:
                 return False
-            if not np.array_equal(update.read(name, start, stop), update.read(aliases[name], start, stop)):
+            if not np.array_equal(update.read(name, start, stop), update.read(self.aliases[name], start, stop)):
                 return False
         return True
 
-    def _largest_word(self, name: str, peak: float, samples: int) -> float:
-        # The margin allows for the rounding of float32 in `encode`.
-        return peak * self._factor(name, samples) * (1 + 2**-20)
+    def encode(self, update: BlockSource, weight: float, rounding: Mask) -> Iterator[Words]:
+        """Yield the vector of an update that fits, in pieces of at most one chunk.
 
-    def _narrowing(self, name: str) -> float:
-        return 2.0 ** self.compaction.narrow.get(name, 0)
-
-    def _limit_of(self, name: str) -> float:
-        """Return the largest word of one site. A narrow one may still be rounded away from zero."""
-        return self._limit - 2**16 if name in self.compaction.narrow else self._limit
-
-    def _factor(self, name: str, samples: int) -> float:
-        return self._rule.weight_of(samples) * self._weight_factor / self._reference_weight / self._units[name]
-
-    def encode(self, name: str, values: Values, samples: int) -> Words:
-        """Encode a block of the tensor `name` as fixed-point integers, times the weight of the site's `samples`.
-
-        Raises:
-            RefusedError: FILTER_FAILED, the sum could overflow.
+        `rounding` rounds narrow words at random, so that a small site's values count on average even below one step. It
+        must be secret: a hub that knew where only one site can round up would read that site's values from the sum.
         """
-        scaled = values * np.float32(self._factor(name, samples) * self._narrowing(name))
-        limit = self._limit_of(name)
-        if not -limit <= scaled.min() <= scaled.max() <= limit:
-            detail = f"{name} contains NaN or changes by more than can be added up; lower training.optimizer.lr, start "
-            detail += "from trained weights, or exclude the tensor with a filter"
-            raise RefusedError(Reason.FILTER_FAILED, detail)
-        np.rint(scaled, out=scaled)
-        return scaled.astype(np.int32).view(np.uint32)
+        yield encode_weights(weight, 0)
+        piece: list[Words] = []
+        room = CHUNK
+        for name, part in self._parts.items():
+            size = CHUNK // 2 // part.dtype.itemsize
+            factor = np.float32(weight / self._reference_weight / self._unit(name))
+            for start in range(part.span.start, part.span.stop, size):
+                scaled = update.read(name, start, min(start + size, part.span.stop)) * factor
+                integers = np.rint(scaled, out=scaled).astype(np.int32)
+                if part.dtype == _NARROW:
+                    integers += rounding.words(self._offset(part, start), integers.size, _NARROW)
+                    integers >>= 16
+                words = integers.astype(part.dtype)
+                if piece and (words.nbytes > room or words.dtype != piece[0].dtype):
+                    yield np.concatenate(piece)
+                    piece = []
+                    room = CHUNK
+                piece.append(words)
+                room -= words.nbytes
+        if piece:
+            yield np.concatenate(piece)
 
-    def decode(self, name: str, total: Words, samples: float) -> Values:
-        """Convert a block of the tensor `name`, summed over the sites, back into the weighted mean of their updates.
+    def _offset(self, part: _Part, index: int) -> int:
+        return part.offset + (index - part.span.start) * part.dtype.itemsize
 
-        `samples` is the sum of the sites' weights.
-        """
-        unit = self._units[name] / self._narrowing(name)
-        return total.view(np.int32) * np.float32(unit * self._reference_weight / samples)
+    def total_weight(self, total: Total) -> float | None:
+        """Return the sum of the members' weights; None if their masks do not cancel out."""
+        weight, zero = decode_weights(total.read(0, _WEIGHT_WORDS, np.dtype("<u8")))
+        return weight if weight and not zero else None
+
+    def step(self, name: str, total_weight: float) -> float:
+        """Return by how much the mean of a tensor changes if its total changes by one."""
+        steps = 2**16 if name in self.compaction.narrow else 1
+        return steps * self._unit(name) * self._reference_weight / total_weight
+
+    def mean(self, total: Total, total_weight: float, name: str, start: int, stop: int) -> Values:
+        """Return the weighted mean of the members' updates, for the elements start…stop of a tensor."""
+        name = self.aliases.get(name, name)
+        mean = np.zeros(stop - start, np.float32)
+        part = self._parts.get(name)
+        if part is None:
+            return mean
+        sent = range(max(start, part.span.start), min(stop, part.span.stop))
+        if sent:
+            words = total.read(self._offset(part, sent.start), len(sent), part.dtype)
+            signed = words.view(f"<i{words.itemsize}")
+            step = np.float32(self.step(name, total_weight))
+            np.multiply(signed, step, out=mean[sent.start - start : sent.stop - start])
+        return mean
 
 
 def sent_spans(plan: Plan, layout: Layout, round_number: int) -> dict[str, range]:
-    """Return the tensors of which the adaptive encoding sends only a part, each with the flat indices of that part.
+    """Return the tensors of which only a part is sent, each with the flat indices of that part.
 
     The parts follow from the plan, so they reveal nothing, and the hub cannot choose them.
     """
@@ -460,23 +360,3 @@ def sent_spans(plan: Plan, layout: Layout, round_number: int) -> dict[str, range
             size = math.prod(layout.spec(name).shape[1:])
             spans[name] = range(row * size, (row + 1) * size)
     return spans
-
-
-def within_span(values: Values, start: int, span: range | None) -> Values:
-    """Set to zero what lies outside of `span` in a block that begins at the index `start`, and return the block."""
-    if span is not None:
-        values[: max(0, span.start - start)] = 0
-        values[max(0, span.stop - start) :] = 0
-    return values
-
-
-def word(number: int) -> Words:
-    """Return `number` as an array of one uint32, to which masks can be applied."""
-    return np.array([number], np.uint32)
-
-
-def apply_masks(masks: Iterable[Mask], words: Words, first: int, *, is_narrow: bool = False) -> Words:
-    """Apply all `masks` in place to `words`, the part of an encoded update that begins at the index `first`."""
-    for mask in masks:
-        mask.add_to(words, first, is_narrow=is_narrow)
-    return words

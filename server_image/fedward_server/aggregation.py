@@ -391,9 +391,11 @@ def aggregate_round(
     refused = {site for site, measure in measures.items() if measure.is_refused}
 
     mean = None
-    if state.masking is not None and state.latest is not None:
+    if not arrived:  # a void round
+        updates = [Update("", Without(model, model.layout.offsets), 1.0)]
+    elif state.masking is not None:
         # Secure aggregation reveals only the weighted mean, which stands in for all updates.
-        mean = UnmaskedMean(plan, state.masking, arrived, model, state.latest.digest)
+        mean = UnmaskedMean(state, {update.site: path for update, path in arrived}, model)
         updates = [Update("", mean, 1.0)]
     else:
         accepted = [(update, path) for update, path in arrived if update.site not in refused]
@@ -422,8 +424,9 @@ def aggregate_round(
         moments_out=models.moment_paths(round_number, moment_count),
         witness=directions.take if measures else None,
     )
-    if mean is not None:
-        made = replace(made, total_weight=mean.weight, changes=mean.changes())
+    if state.masking is not None and state.closed is not None:
+        total_weight, changes = (mean.weight, mean.changes()) if mean else (state.total_weight, state.changes)
+        return replace(made, measures=dict(state.closed.refused), total_weight=total_weight, changes=changes)
     return replace(made, measures=directions.add_to(measures, made.shares))
 
 

@@ -25,11 +25,11 @@ from fedward_server.messages import (
     check_site,
     instruction_for,
     is_superseded,
-    masking_step,
     read_metrics,
     read_summaries,
 )
-from fedward_server.state import JobState, Phase, Step
+from fedward_server.state import JobState, Phase
+from fedward_server.sum_steps import is_asked, read_post, step_for
 
 _MAX_TEXT_LENGTH = 200
 
@@ -102,7 +102,7 @@ class Attendance:
 
     async def _instructions(self, session: Session) -> AsyncIterator[pb.HubMessage]:
         """Yield the site's instruction whenever it changes, and heartbeats; end with the session, or after an abort."""
-        job, sent, masked = self._job, None, None
+        job, sent, asked = self._job, None, None
         heartbeat_at = job.clock.now() + HEARTBEAT_S
         with job.changes.subscribe(session.site) as changed:
             while not session.over.is_set():
@@ -116,14 +116,11 @@ class Attendance:
                     if instruction.HasField("abort"):
                         return
                     continue
-                state = job.state  # it may change while the ranges are computed
-                exponents, compaction = await job.encoding(state)
-                if job.state.masking is not state.masking:
-                    continue
-                step = masking_step(job.state, session.site, exponents, job.aliases, compaction)
-                if step is not None and step != masked:
-                    yield step
-                    masked = step
+                state = job.state
+                if is_asked(state, session.site) and (state.sum_id, state.sum_step) != asked:
+                    proposed = await job.proposed_encoding(state)
+                    yield pb.HubMessage(sum=step_for(state, session.site, job.layout, proposed))
+                    asked = (state.sum_id, state.sum_step)
                     continue
                 if job.clock.now() >= heartbeat_at:
                     yield pb.HubMessage(heartbeat=pb.Heartbeat())
@@ -161,8 +158,8 @@ class Attendance:
                 Summaries.read(message.evaluation.summaries).check(message.evaluation.metrics)
                 make_event = _tested if message.evaluation.test else _evaluated
                 await self._job.record(partial(make_event, site, message.evaluation))
-            case "masking":
-                await self._job.record(partial(_posted, site, message.masking))
+            case "sum":
+                await self._job.record(partial(read_post, site, message.sum, self._job.layout))
             case "failure":
                 await self._job.record(partial(_failed, site, message.failure))
             case _:
@@ -189,18 +186,10 @@ def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined |
         # A trainer that connects only to report its failure has counted nothing.
         traits = known_traits({*site.cases.traits, *cases.traits})
         cases = site.cases.model_copy(update={"traits": traits, "patients": patients})
-    if site.cases == cases and site.failure is None:
+    software = hello.software[:_MAX_TEXT_LENGTH]
+    if (site.cases, site.software) == (cases, software) and site.failure is None:
         return None
-    return events.SiteJoined(at=now, site=hello.site, cases=cases, software=hello.software[:_MAX_TEXT_LENGTH])
-
-
-def _posted(site: str, post: pb.MaskingPost, state: JobState, now: float) -> events.MaskingPosted | None:
-    masking = state.masking
-    if masking is None or (post.round, post.step) != (state.round, masking.step) or post.step == Step.MASK:
-        return None
-    if site not in state.round_sites or site in masking.posts.get(post.step, ()):
-        return None
-    return events.MaskingPosted(at=now, site=site, step=post.step, data=post.data)
+    return events.SiteJoined(at=now, site=hello.site, cases=cases, software=software)
 
 
 def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float) -> events.SiteEvaluated | None:

@@ -1,6 +1,6 @@
 """Choose the compaction of a round's masked updates from the sums of the earlier rounds.
 
-The choice uses nothing about a single site. A wrong one costs an upload, because the gateways check it.
+The choice uses nothing about a single site. The gateways check it, and a round that it does not fit is sent in full.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from fedward_protocol.narrow_words import has_narrow_words
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.secure_aggregation import (
+    FULL,
     MAX_NARROWING,
     Compaction,
     can_be_narrow,
@@ -28,22 +29,12 @@ _HEADROOM = 16
 
 Sites that change a tensor independently each add 1 / √n of it, and a site that outweighs all others adds all of it.
 """
-_FREE_REPEATS = 2
-_ROUNDS_PER_REPEAT = 8
-"""After its free repeats, a job tries a compaction only while at most one in so many rounds has been repeated."""
-
-
-def tries_compaction(plan: Plan, round_number: int, repeated_rounds: Collection[int]) -> bool:
-    """Return whether a round begins with a compaction. One that seldom holds costs more bytes than it saves."""
-    if shared_noise.settings_of(plan):
-        return False
-    # The round's own repeat does not count, so that a new attempt gives the same model.
-    repeats = sum(number < round_number for number in repeated_rounds)
-    return repeats <= _FREE_REPEATS + round_number // _ROUNDS_PER_REPEAT
 
 
 def choose_compaction(plan: Plan, model: Layout, ranges: Sequence[int], changes: Changes | None) -> Compaction:
     """Return the compaction of a round whose full encoding has these `ranges`."""
+    if shared_noise.settings_of(plan):
+        return FULL
     tied = frozenset(checked_aliases(plan, model, changes))
     if changes is None:
         return Compaction(tied)
@@ -78,13 +69,13 @@ def changes_after(
     specs = model.encoded("fp32").specs
     if before is None:
         before = Changes(ranges=(None,) * len(specs))
-    headroom = _HEADROOM / math.sqrt(len(plan.training_sites)) / reference_weight(plan, is_adaptive=True)
+    headroom = _HEADROOM / math.sqrt(len(plan.training_sites)) / reference_weight(plan)
     ranges = []
     for spec, earlier in zip(specs, before.ranges, strict=True):
         needed = earlier
         if peak := peaks.get(spec.name):
             needed = math.ceil(math.log2(peak * headroom))
             if earlier is not None:
-                needed = max(needed, earlier - 1)  # one quiet round must not cause a repeat of the next
+                needed = max(needed, earlier - 1)  # one quiet round must not make the range too small for the next
         ranges.append(needed)
     return Changes(ranges=tuple(ranges), untied=tuple(sorted({*before.untied, *untied})))

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
-
-from google.protobuf.message import DecodeError
+from dataclasses import dataclass, replace
+from functools import partial
 
 from fedward_protocol.healthy_sites import describe_lost_quorum, has_quorum
 from fedward_protocol.plan import Rounds
 from fedward_protocol.reasons import Reason
-from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import events
-from fedward_server.screening import refuse_masked
+from fedward_server import events, rosters
 from fedward_server.state import JobState, Masking, Phase, Step
 
 _MIN_REOPENED_S = 1800.0
@@ -167,12 +164,14 @@ def decide(
     """
     if state.is_over:
         return Wait(None)
+    if (pause := _decide_upgrade(state, away, now)) is not None:
+        return pause
     ends_at = _active_deadline(state)
     if ends_at is not None and now >= ends_at:
         message = f"{state.plan.active_deadline_s:g} s have passed"
         return Record(events.JobFailed(at=now, reason=Reason.DEADLINE_EXCEEDED, message=message))
     if state.closed is not None and state.can_aggregate:
-        return Aggregate(state.closed)
+        return _decide_aggregation(state, state.closed, away, now)
     if state.latest is None:
         return Wait(ends_at)  # for the initial model
 
@@ -187,6 +186,23 @@ def decide(
     if isinstance(decision, Wait):
         return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
     return decision
+
+
+def _decide_upgrade(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
+    """Begin, continue or end the wait for outdated sites; return None if the job does not wait for any."""
+    awaits_upgrade = rosters.awaits_upgrade(state, away.keys())
+    if state.awaits_upgrade_since is None:
+        return Record(events.UpgradeAwaited(at=now)) if awaits_upgrade else None
+    return Wait(None) if awaits_upgrade else Record(events.UpgradeEnded(at=now))
+
+
+def _decide_aggregation(
+    state: JobState, closed: events.RoundClosed, away: Mapping[str, float], now: float
+) -> Aggregate | Wait:
+    # Each member that reveals its shares records the sum, and can then refuse another one after a restore.
+    unrecorded = set(rosters.awaited_members(state)) - rosters.lost_members(state) - away.keys()
+    grace_ends_at = closed.at + state.plan.rounds.grace_s
+    return Wait(grace_ends_at) if unrecorded and now < grace_ends_at else Aggregate(closed)
 
 
 def _active_deadline(state: JobState) -> float | None:
@@ -211,14 +227,13 @@ def _last_advance(state: JobState, sites: Iterable[str], advanced: Mapping[str, 
 
 def round_counts_from(state: JobState, away: Mapping[str, float], advanced: Mapping[str, float]) -> float:
     """Return the time from which the open round's deadline counts."""
-    missing = set(state.round_sites) - state.arrivals.keys()
-    if len(state.arrivals) >= state.plan.rounds.quorum:
+    if state.masking is not None and state.masking.sum is not None:
+        return max(state.opened_at, state.masking.sum.at)
+    missing = set(state.expected_sites) - state.delivered.keys()
+    if len(state.delivered) >= state.plan.rounds.quorum:
         # A site that joins late, or has restarted, preprocesses its cases while the others go on.
         missing -= away.keys()
-    counts_from = _last_advance(state, missing, advanced)
-    if state.masking is not None and state.masking.repeat:
-        return max(counts_from, state.masking.opened_at)  # the updates are uploaded once more
-    return counts_from
+    return _last_advance(state, missing, advanced)
 
 
 def _spent_sites(state: JobState, *, waits_for_repair: bool) -> tuple[str, ...]:
@@ -270,13 +285,10 @@ def _decide_phase(
         return _decide_only_test(state, away, advanced, now)
     if state.tested is not None:
         return _decide_test(state, away, advanced, now)
-    if (failure := _lacks_sound_updates(state, now)) is not None:
-        return Record(failure)
-    if (without_masks := _decide_lost_masks(state, away, now)) is not None:
-        return without_masks
-    # In the step MASK the sites train and send their updates, as in a round without secure aggregation.
-    if state.masking is not None and state.masking.step != Step.MASK:
-        return _decide_masking_step(state, state.masking, away, now)
+    if state.masking is not None and state.masking.sum is None:
+        return _decide_members(state, state.masking, away, advanced, now)
+    if state.masking is not None:
+        return _decide_sum(state, state.masking, away, now)
     if state.phase is Phase.TRAINING:
         return _decide_round(state, away, advanced, now)
     return _decide_evaluation(state, away, advanced, now)
@@ -293,96 +305,74 @@ def _decide_start(
     return _act_on(verdict, events.TrainingStarted(at=now), state)
 
 
-def _decide_masking_step(state: JobState, masking: Masking, away: Mapping[str, float], now: float) -> Record | Wait:
-    """Close a step of secure aggregation by the same rule as a round."""
-    posted = {site: post.at for site, post in masking.posts.get(masking.step, {}).items()}
-    verdict = close_round(_delivery(state, posted, away), state.plan.rounds, masking.opened_at, now)
-    closed = events.MaskingStepClosed(at=now, step=masking.step, rules=_common_rules(masking))
-    return _act_on(verdict, closed, state)
-
-
-def _common_rules(masking: Masking) -> events.MaskingRules:
-    """Return the newest rules that all gateways of the round can follow."""
-    for post in masking.received(Step.ADVERTISE_KEYS).values():
-        try:
-            encoding = pb.MaskingKeys.FromString(post).encoding
-        except DecodeError:
-            continue  # the other gateways name the sender
-        if encoding < Step.ADAPTIVE:
-            return events.MaskingRules.OWN_SHARES
-    return events.MASKING_RULES
-
-
-def _lacks_sound_updates(state: JobState, now: float) -> events.JobFailed | None:
-    """Return the job's failure if so many masked updates were refused that the others' sum would not hide them."""
-    if state.masking is None or not (refused := state.masking.refused):
-        return None
-    quorum = state.plan.rounds.quorum
-    if state.is_quorum(set(state.expected_sites) - refused):
-        return None
-    message = (
-        f"the update of {', '.join(sorted(refused))} in round {state.round} is absurdly long, and secure aggregation "
-        f"needs {quorum} sound ones; ask the hospital to check its trainer's log, its scans' intensities and its GPU"
-    )
-    return events.JobFailed(at=now, reason=Reason.QUORUM_LOST, message=message[:1024])
-
-
-def _before_unmasking(state: JobState, now: float) -> events.UpdatesRefused | events.MaskingRepeated | None:
-    """Return what must happen before the masked updates of a complete round are summed; None if nothing must."""
-    updates = [state.arrivals[site] for site in sorted(state.arrivals)]
-    if state.model_norm is not None:
-        sizes = {name: site.cases.validation for name, site in state.sites.items() if site.cases}
-        if refused := refuse_masked(updates, sizes, state.conducts, state.plan, state.model_norm):
-            return events.UpdatesRefused(at=now, round=state.round, measures=refused)
-
-    missing_bits: dict[str, int] = {}
-    for update in updates:
-        asked = update.masking.missing_bits if update.masking else {}
-        for name, bits in asked.items():
-            missing_bits[name] = max(bits, missing_bits.get(name, 0))
-    if missing_bits or any(update.masking and update.masking.needs_full_encoding for update in updates):
-        return events.MaskingRepeated(at=now, round=state.round, missing_bits=missing_bits)
-    return None
-
-
-def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
-    """Handle a round of secure aggregation in which fewer than a quorum of its sites are still connected.
-
-    Return None if that is not so. Only a new attempt has new masks, so this attempt fails as soon as enough of the
-    job's sites are connected to start one, or too few can ever be. Until then it waits.
-    """
-    rounds = state.plan.rounds
-    masking = state.masking
-    # Gateways that have begun to unmask a sum refuse another one, so from then on the job waits for their answers.
-    if masking is None or masking.step == Step.UNMASK:
-        return None
+def _decide_members(
+    state: JobState, masking: Masking, away: Mapping[str, float], advanced: Mapping[str, float], now: float
+) -> Record | Wait:
+    """Wait for trained updates by the rule of a plain round, and then name the members of their sum."""
+    if state.arrivals or state.closed is not None:
+        return Record(events.SumVoided(at=now, round=state.round))  # an earlier release has masked these
     delivery = _delivery(state, {}, away)
-    still_masking = delivery.expected - delivery.away.keys()
-    if has_quorum(still_masking, rounds.quorum, delivery.healthy):
-        return None
+    ready = rosters.ready_sites(state, delivery.away.keys())
+    repeated = rosters.roster_to_repeat(state, ready)
+    if repeated is not None:
+        if failed := delivery.failed.intersection(repeated.members):
+            message = f"{rosters.describe_repeat(state, repeated)}, but {', '.join(sorted(failed))} has failed"
+            return Record(events.JobFailed(at=now, reason=Reason.QUORUM_LOST, message=message[:1024]))
+        if rosters.lacking_for(repeated, ready):
+            return Wait(None)
+    else:
+        expected = delivery.expected - rosters.unreliable_sites(state, delivery.away.keys())
+        ready = {site: report for site, report in ready.items() if site in expected}
+        delivery = replace(delivery, expected=expected, arrived={site: report.at for site, report in ready.items()})
+        verdict = close_round(delivery, state.plan.rounds, round_counts_from(state, away, advanced), now)
+        if isinstance(verdict, QuorumLost):
+            return Record(_quorum_lost(state, verdict.left, now))
+        if isinstance(verdict, Wait):
+            return verdict
+    if now < (begins_at := rosters.next_sum_at(masking)):
+        return Wait(begins_at)
+    return Record(rosters.begin_sum(state, ready, repeated, now))
 
-    candidates = set(state.expected_sites) - delivery.failed
-    if not state.is_quorum(candidates):
-        return Record(_quorum_lost(state, len(candidates), now))
-    connected = candidates - delivery.away.keys()
-    lost_at = max((delivery.away[site] for site in delivery.expected - still_masking), default=masking.opened_at)
-    grace_ends_at = lost_at + rounds.grace_s
-    if connected != candidates and now < grace_ends_at:
-        return Wait(grace_ends_at)
-    if not state.is_quorum(connected):
-        return Wait(None)
-    message = f"{len(still_masking)} of the sites that masked round {state.round} are left"
-    return Record(events.JobFailed(at=now, reason=Reason.MASKS_LOST, message=message))
+
+def _decide_sum(state: JobState, masking: Masking, away: Mapping[str, float], now: float) -> Record | Wait:
+    """Close the round once all members' updates have arrived, or void a sum that cannot be opened."""
+    assert masking.sum is not None, "the members have been named"
+    rounds = state.plan.rounds
+    members = set(masking.members)
+    lost = rosters.lost_members(state)
+    owing = set(rosters.awaited_members(state))
+    if state.sum_step == Step.REVEAL:
+        # The sum may be open, so the job could only repeat it. Members that are away can still come back.
+        if len(members - (lost & owing)) >= rounds.quorum:
+            return Wait(None)
+        return Record(events.SumVoided(at=now, round=state.round, missing=tuple(sorted(lost & owing))))
+    if lost & owing or len(members - lost) < rounds.quorum:
+        return Record(events.SumVoided(at=now, round=state.round, missing=tuple(sorted(lost))))
+    if not owing and len(members - lost - away.keys()) >= rounds.quorum:
+        counted = dict.fromkeys(masking.members, state.sum_id)
+        missing = tuple(site for site in state.expected_sites if site not in members)
+        why = "every member of the sum has delivered"
+        closed = partial(events.RoundClosed, at=now, round=state.round, counted=counted, missing=missing, why=why)
+        return Record(closed(refused=masking.sum.refused))
+
+    # A member is given up only if the other sites can make a sum without it.
+    awaited = owing or members & away.keys()
+    deadline = max(state.opened_at, masking.sum.at) + rounds.deadline_s + rounds.grace_s
+    given_up_at = {site: min(away.get(site, deadline) + rounds.grace_s, deadline) for site in awaited}
+    given_up = {site for site, at in given_up_at.items() if at <= now}
+    others = set(state.expected_sites) - given_up - away.keys() - state.failed_sites.keys()
+    if given_up and state.is_quorum(others):
+        late = tuple(sorted(given_up - away.keys()))
+        return Record(events.SumVoided(at=now, round=state.round, missing=tuple(sorted(given_up)), late=late))
+    return Wait(min((at for at in given_up_at.values() if at > now), default=None))
 
 
 def _decide_round(
     state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
 ) -> Record | Wait:
-    arrived = {site: update.at for site, update in state.arrivals.items()}
+    arrived = state.delivered
     counts_from = round_counts_from(state, away, advanced)
     verdict = close_round(_delivery(state, arrived, away), state.plan.rounds, counts_from, now)
-    if isinstance(verdict, Proceed) and state.masking is not None and (event := _before_unmasking(state, now)):
-        return Record(event)
     closed = events.RoundClosed(
         at=now,
         round=state.round,
@@ -482,7 +472,7 @@ def _delivery(state: JobState, arrived: Mapping[str, float], away: Mapping[str, 
     healthy = state.sites_without_findings
     if state.closed is not None or not healthy.issuperset(state.arrivals):
         healthy = frozenset()  # the round has an update with findings, so any sites can finish it
-    return Delivery(frozenset(state.round_sites), arrived, away_since, frozenset(state.failed_sites), healthy)
+    return Delivery(frozenset(state.expected_sites), arrived, away_since, frozenset(state.failed_sites), healthy)
 
 
 def _quorum_lost(state: JobState, left: int, now: float) -> events.JobFailed:
@@ -491,10 +481,9 @@ def _quorum_lost(state: JobState, left: int, now: float) -> events.JobFailed:
     for name, site in state.sites.items():
         if site.crash:
             gone.append(f"{name} ({site.reason_gone}: {site.crash})")
+        elif site.failure is not None and site.is_rejected and not site.is_dismissed:
+            gone.append(f"{name} ({site.reason_gone}: {site.failure.message})")
         elif site.reason_gone:
             gone.append(f"{name} ({site.reason_gone})")
     message = f"{describe_lost_quorum(left, state.plan)}: {', '.join(gone)}"
-    # A site that has lost its masks can take part in another attempt, which has new ones.
-    has_lost_masks = any(site.reason_gone is Reason.SECURE_AGGREGATION_FAILED for site in state.sites.values())
-    reason = Reason.MASKS_LOST if has_lost_masks else Reason.QUORUM_LOST
-    return events.JobFailed(at=now, reason=reason, message=message[:1024])
+    return events.JobFailed(at=now, reason=Reason.QUORUM_LOST, message=message[:1024])

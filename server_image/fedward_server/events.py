@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import Annotated, Literal
+from typing import Annotated, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
@@ -53,13 +53,11 @@ class Release(Record):
     filter_seconds: float
 
 
-class MaskingReport(Record):
-    """What a gateway has sent with a masked update; `federation.proto` describes the fields."""
+class Roster(Record):
+    """The members of a secure sum, and those of them that abstain, in the order of their names."""
 
-    weight: bytes
-    norm: float | None = None
-    missing_bits: Mapping[str, int] = Field({}, exclude_if=lambda value: not value)
-    needs_full_encoding: bool = Field(False, exclude_if=lambda value: not value)
+    members: tuple[str, ...]
+    abstaining: tuple[str, ...] = Field((), exclude_if=lambda value: not value)
 
 
 class Changes(Record):
@@ -112,23 +110,6 @@ class Measure(Record):
     """The length to which the hospital's own filter has evidently shortened the update."""
 
 
-class MaskingRules(IntEnum):
-    """What the sites receive in a round of secure aggregation. Each version includes the changes before it.
-
-    Gateways refuse a step whose contents change, so a round keeps its rules through an upgrade.
-    """
-
-    COARSE_RANGES = 1
-    FINE_RANGES = 2
-    """The statistics of normalised intensities have narrower fixed-point ranges."""
-    WIDE_BIASES = 3
-    """Biases have wider ranges."""
-    OWN_SHARES = 4
-    """Each site gets only the key shares that are encrypted for it."""
-    ADAPTIVE = 5
-    """The sites use the adaptive encoding. A round with a gateway that lacks it has the rules before."""
-
-
 class SelectionRules(IntEnum):
     """How models are compared. A journal replays by the rules that it records, and so keeps its choice."""
 
@@ -144,7 +125,6 @@ class SelectionRules(IntEnum):
     """A withheld score does not count against a model, and does not cost the thresholds of other scores."""
 
 
-MASKING_RULES = max(MaskingRules)
 SELECTION_RULES = max(SelectionRules)
 """The rules that new events record."""
 
@@ -164,7 +144,7 @@ class AttemptStarted(Event):
 
 
 class SiteJoined(Event):
-    """A site connected for the first time, with changed numbers of cases, or after a failure."""
+    """A site connected for the first time, with changed numbers of cases or another version, or after a failure."""
 
     kind: Literal["SiteJoined"] = "SiteJoined"
     site: str
@@ -203,38 +183,85 @@ class TrainingStarted(Event):
     kind: Literal["TrainingStarted"] = "TrainingStarted"
 
 
-class MaskingPosted(Event):
-    """A site's gateway has answered a step of secure aggregation."""
+class UpgradeAwaited(Event):
+    """Sites run a release whose secure aggregation differs. The job's deadlines stand still from now on."""
 
-    kind: Literal["MaskingPosted"] = "MaskingPosted"
+    kind: Literal["UpgradeAwaited"] = "UpgradeAwaited"
+
+
+class UpgradeEnded(Event):
+    """The job no longer waits for an upgrade."""
+
+    kind: Literal["UpgradeEnded"] = "UpgradeEnded"
+
+
+class UpdateReady(Event):
+    """A site has trained, and can join the round's secure sum. `Readiness` in `federation.proto` has the fields."""
+
+    kind: Literal["UpdateReady"] = "UpdateReady"
+    site: str
+    norm: float | None = None
+    """The gateway has allowed for the site's steps and cases in it."""
+    exceeds_model: bool = False
+    missing_bits: Mapping[str, int] = Field({}, exclude_if=lambda value: not value)
+    needs_full_encoding: bool = False
+    release: Release | None = None
+    earlier: Roster | None = Field(None, exclude_if=lambda value: value is None)
+    has_changed: bool = Field(False, exclude_if=lambda value: not value)
+
+    # The masks hide both.
+    samples: ClassVar[int] = 0
+    steps: ClassVar[int] = 0
+
+
+class SumBegun(Event):
+    """The members of the round's secure sum are named."""
+
+    kind: Literal["SumBegun"] = "SumBegun"
+    roster: Roster
+    added_bits: Mapping[str, int] = Field({}, exclude_if=lambda value: not value)
+    """By how many bits the ranges of some tensors are wider than proposed."""
+    is_compact: bool = False
+    refused: Mapping[str, Measure] = Field({}, exclude_if=lambda value: not value)
+    """The updates of the members that abstain."""
+
+
+class SumPosted(Event):
+    """A member has answered a step of the secure sum."""
+
+    kind: Literal["SumPosted"] = "SumPosted"
     site: str
     step: int
     data: bytes
 
 
-class MaskingStepClosed(Event):
-    """A step of secure aggregation is over, because all sites or a quorum have answered."""
+class SumLeft(Event):
+    """A member has reported that it cannot go on with the secure sum."""
 
-    kind: Literal["MaskingStepClosed"] = "MaskingStepClosed"
-    step: int
-    rules: MaskingRules = MASKING_RULES
+    kind: Literal["SumLeft"] = "SumLeft"
+    site: str
 
 
-class MaskingRepeated(Event):
-    """An update does not fit, so the sites that have sent one mask it again, with fresh keys and the full encoding."""
+class SumVoided(Event):
+    """The secure sum cannot be opened. Its masked updates are dropped, and the sites report again that they are ready.
 
-    kind: Literal["MaskingRepeated"] = "MaskingRepeated"
+    The members that were `late` have missed the deadline.
+    """
+
+    kind: Literal["SumVoided"] = "SumVoided"
     round: int
-    missing_bits: Mapping[str, int]
-    """By how many bits the range of each of these tensors grows."""
+    missing: tuple[str, ...] = ()
+    late: tuple[str, ...] = ()
 
 
 class UpdatesRefused(Event):
-    """Masked updates are absurdly long, so their sites are left out of the round before its sum is unmasked."""
+    """Masked updates are absurdly long, and the round cannot be summed or skipped without them."""
 
     kind: Literal["UpdatesRefused"] = "UpdatesRefused"
     round: int
     measures: Mapping[str, Measure]
+    stops_sites: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether their sites count as failed, and train the round again once they have been repaired."""
 
 
 class UpdateArrived(Event):
@@ -247,12 +274,6 @@ class UpdateArrived(Event):
     digest: bytes
     nbytes: int
     samples: int
-    masked_samples: int = 0
-    """The masked number of training cases, which replaces `samples` with secure aggregation."""
-    masked_weight: int = Field(0, exclude_if=lambda value: not value)
-    """The masked weight, if the plan's weights are a power of the cases."""
-    masking: MaskingReport | None = Field(None, exclude_if=lambda value: value is None)
-    """Replaces both in the adaptive encoding."""
     report: Report
     release: Release | None
     submit_seconds: float
@@ -262,6 +283,17 @@ class UpdateArrived(Event):
     """The L2 norm of the update over the trained, shared weights; None if it is masked, or was not measured."""
     whole_norm: float | None = Field(None, exclude_if=lambda value: value is None)
     """The L2 norm over all tensors, if the hospital's last filter bounds it and the update is not masked."""
+    waited_seconds: float = Field(0.0, exclude_if=lambda value: not value)
+    """How long a masked update was ready before its sum began."""
+
+    @property
+    def steps(self) -> int:
+        return self.report.steps
+
+    @property
+    def own_end(self) -> float:
+        """When the update would have arrived if it had not waited for other sites."""
+        return self.at - self.waited_seconds
 
 
 class RoundClosed(Event):
@@ -270,9 +302,11 @@ class RoundClosed(Event):
     kind: Literal["RoundClosed"] = "RoundClosed"
     round: int
     counted: Mapping[str, bytes]
-    """The digest of each counted update, by site."""
+    """The digest of each counted update, by site. It is empty in a void round, whose updates cannot be summed."""
     missing: tuple[str, ...]
     why: str
+    refused: Mapping[str, Measure] = Field({}, exclude_if=lambda value: not value)
+    """The masked updates that are absurdly long. Plain ones are screened when they are aggregated."""
 
 
 class ModelMade(Event):
@@ -293,7 +327,7 @@ class ModelMade(Event):
     total_weight: float = Field(0.0, exclude_if=lambda value: not value)
     """With secure aggregation, the sum of the sites' weights, which sets the next round's ranges."""
     changes: Changes | None = Field(None, exclude_if=lambda value: value is None)
-    """Only after a masked round in the adaptive encoding."""
+    """Only after a masked round."""
 
 
 class BudgetsSpent(Event):
@@ -379,9 +413,13 @@ AnyEvent = (
     | SiteDismissed
     | MembersChanged
     | TrainingStarted
-    | MaskingPosted
-    | MaskingStepClosed
-    | MaskingRepeated
+    | UpgradeAwaited
+    | UpgradeEnded
+    | UpdateReady
+    | SumBegun
+    | SumPosted
+    | SumLeft
+    | SumVoided
     | UpdatesRefused
     | UpdateArrived
     | RoundClosed

@@ -16,9 +16,7 @@ from fedward_protocol.classifier import fallback_round
 from fedward_protocol.normalisation import norm_of
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.secure_aggregation import FULL, Compaction
 from fedward_protocol.tensors import Layout, TensorFile
-from fedward_protocol.tied_tensors import unsent_aliases
 from fedward_server import events
 from fedward_server.aggregation import Aggregated, aggregate_round, check_enough
 from fedward_server.connections import ChangeNotifier, Clock, Connections, wait_for_change
@@ -30,6 +28,7 @@ from fedward_server.models import Models
 from fedward_server.screening import trained_tensors
 from fedward_server.state import JobState, Step
 from fedward_server.transitions import apply
+from fedward_server.unmasking import Encoding, propose_encoding
 from fedward_server.uploads import Uploads
 
 STORAGE_RETRY_S = 2.0
@@ -38,7 +37,7 @@ INITIAL_MODEL_RETRY_S = 0.1
 """How often the file of the initial model is looked for."""
 
 _AT_ONCE = float("-inf")
-_OF_ONE_SITE = (events.SiteJoined, events.UpdateArrived, events.MaskingPosted)
+_OF_ONE_SITE = (events.SiteJoined, events.UpdateArrived, events.UpdateReady, events.SumPosted)
 """The events that concern only the site that caused them, so that the other sites' streams need not wake up."""
 
 log = logging.getLogger(__name__)
@@ -73,8 +72,7 @@ class Job:
         self.connections = Connections(state.plan.sites, clock.now(), has_firm_deadline=has_firm_deadline)
         self._recording = asyncio.Lock()
         self._layout: Layout | None = None
-        self._aliases: Sequence[str] | None = None
-        self._encodings: dict[tuple[int, int, int, events.MaskingRules], tuple[Sequence[int], Compaction]] = {}
+        self._proposals: dict[int, asyncio.Future[Encoding]] = {}
 
     @property
     def plan(self) -> Plan:
@@ -94,28 +92,12 @@ class Job:
             self._layout = Layout.read(self.models.path(self.state.latest.round))
         return self._layout
 
-    @property
-    def aliases(self) -> Sequence[str]:
-        """The names of tied tensors that masked updates can omit. It is empty until secure aggregation begins."""
-        if self._aliases is None and self.state.masking is not None:
-            self._aliases = sorted(unsent_aliases(self.layout, self.plan.model))
-        return self._aliases or ()
-
-    async def encoding(self, state: JobState) -> tuple[Sequence[int], Compaction]:
-        """Return the exponent of each tensor's fixed-point range, and the compaction of the masked updates.
-
-        Both are empty unless the round is at the step in which the sites send their masked updates.
-        """
-        masking = state.masking
-        model = state.latest
-        if masking is None or masking.step != Step.MASK or model is None:
-            return (), FULL
-        key = (state.attempt, model.round, masking.repeat, masking.rules)
-        if key not in self._encodings:
-            path = self.models.path(model.round)
-            ranges = await asyncio.to_thread(lambda: masking.exponents(TensorFile(path), self.plan))
-            self._encodings = {key: (ranges, masking.compaction(self.layout, self.plan, ranges))}
-        return self._encodings[key]
+    async def proposed_encoding(self, state: JobState) -> Encoding:
+        """Return the encoding that the sites receive in the open round of secure aggregation."""
+        if state.round not in self._proposals:
+            model = TensorFile(self.models.path(state.round - 1))
+            self._proposals = {state.round: asyncio.ensure_future(asyncio.to_thread(propose_encoding, state, model))}
+        return await asyncio.shield(self._proposals[state.round])
 
     async def record(self, make_event: Callable[[JobState, float], events.AnyEvent | None]) -> None:
         """Record an event durably, then apply it to the state.
@@ -142,9 +124,10 @@ class Job:
             self.state = apply(before, event)
             self.metrics.take(before, event)
         # A site that joins is logged each time it connects.
-        if not isinstance(event, (events.SiteJoined, events.MaskingPosted, events.MaskingStepClosed)):
+        if not isinstance(event, (events.SiteJoined, events.SumPosted)):
             log.info(event.kind, extra=_log_fields(event))
-        self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) else None)
+        opens_step = self.state.sum_step != before.sum_step
+        self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) and not opens_step else None)
 
     def _take_fetched(self, site: str) -> int:
         """Return how many bytes a site has asked to download since the last call, and reset that counter.
@@ -185,7 +168,7 @@ class Job:
         match self._decide(self.state, now):
             case Record():
                 await self.record(self._decide_event)
-                if self.state.renews_masks:
+                if self.state.sum_step == Step.READY and self.state.masking and self.state.masking.voided:
                     await asyncio.to_thread(self._delete_unneeded, self.state)
                 return _AT_ONCE
             case Aggregate(closed):

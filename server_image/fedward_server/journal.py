@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import sqlite3
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -19,7 +19,7 @@ from fedward_server.migrations import current_event
 
 T = TypeVar("T")
 
-SCHEMA_VERSION = 2
+SCHEMA_VERSION = 3
 LOCK_WAIT_S = 20.0
 """How long a new process waits for the previous one to close the journal."""
 _ALL = -1
@@ -72,10 +72,11 @@ class Journal:
         """
         while True:
             with _explained(self._path):
-                after, page = await self._run(self._read, after, _PAGE)
-            yield after, page
-            if len(page) < _PAGE:
+                last, page = await self._run(self._read, after, _PAGE)
+            yield last, page
+            if last - after < _PAGE:
                 return
+            after = last
 
     async def __aenter__(self) -> Self:
         return self
@@ -117,7 +118,7 @@ class Journal:
     def _read(self, after: int, most: int = _ALL) -> tuple[int, list[events.AnyEvent]]:
         query = "SELECT number, event FROM events WHERE number > ? ORDER BY number LIMIT ?"
         found = list(self._connection.execute(query, (after, most)))
-        return (found[-1][0] if found else after), [events.from_json(current_event(text)) for _, text in found]
+        return (found[-1][0] if found else after), list(_events_of(text for _, text in found))
 
 
 def read_events(path: Path) -> Iterator[events.AnyEvent]:
@@ -128,8 +129,13 @@ def read_events(path: Path) -> Iterator[events.AnyEvent]:
     """
     with _explained(path), closing(sqlite3.connect(path, isolation_level=None)) as connection:
         if _check_schema(connection, path):
-            for (text,) in connection.execute("SELECT event FROM events ORDER BY number"):
-                yield events.from_json(current_event(text))
+            yield from _events_of(text for (text,) in connection.execute("SELECT event FROM events ORDER BY number"))
+
+
+def _events_of(rows: Iterable[str]) -> Iterator[events.AnyEvent]:
+    for row in rows:
+        if (text := current_event(row)) is not None:
+            yield events.from_json(text)
 
 
 def _check_schema(connection: sqlite3.Connection, path: Path) -> int:

@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from statistics import median_low, mode
-from typing import cast
 
-from google.protobuf.message import DecodeError
-
-from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.datasets.patient_counts import count_messages
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
@@ -17,18 +13,16 @@ from fedward_protocol.privacy.required_filters import FILTERS_ADDED, added_filte
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.scores.summaries import Summaries
-from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Connections
 from fedward_server.pace import rounds_left_s, scoring_left_s
+from fedward_server.rosters import find_obstacle
 from fedward_server.selection import Candidate
 from fedward_server.state import JobState, Phase, Step
 
 MOST_FILTERS = 64
 _DIGEST_NBYTES = 32
-_MAX_MISSING_BITS = 256
-"""More than any float32 can need, at any weight."""
 _AWAITED = {
     Phase.TRAINING: "the other sites' updates",
     Phase.AGGREGATING: "the next model",
@@ -125,18 +119,14 @@ def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None
         RefusedError: with the reason of the first check that fails.
     """
     check_job(header.job, state)
-    filters = header.release.filters
     if len(header.digest) != _DIGEST_NBYTES or len(header.model_digest) != _DIGEST_NBYTES or header.nbytes == 0:
         raise RefusedError(Reason.MALFORMED, "a header has two digests of 32 bytes, and a length")
-    if len(filters) > MOST_FILTERS or any(len(name) > 64 for name in filters):
-        raise RefusedError(Reason.MALFORMED, "the release names too many filters, or too long ones")
+    check_release(header.release)
     check_round(header, state)
     if state.latest is None or header.model_digest != state.latest.digest:
         raise RefusedError(Reason.WRONG_MODEL)
     if header.nbytes > largest:
         raise RefusedError(Reason.TOO_LARGE, f"{header.nbytes} bytes, {largest} at most")
-    if state.masking is not None and header.site not in state.round_sites:
-        raise RefusedError(Reason.ROUND_CLOSED, "its masks were agreed without this site")
     cases = state.sites[header.site].cases
     announced = cases.training if cases is not None else 0
     if (header.samples == 0) != state.plan.aggregation.is_secure or header.samples > announced > 0:
@@ -147,30 +137,9 @@ def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None
     Summaries.read(header.report.summaries).check(header.report.metrics)
 
 
-def check_masking_report(header: pb.UpdateHeader, state: JobState, model: Layout) -> None:
-    """Check what a gateway sends with an update in the adaptive encoding, and that no other update has it.
-
-    Raises:
-        RefusedError: MALFORMED.
-    """
-    is_adaptive = state.masking is not None and state.masking.is_adaptive
-    if header.HasField("masking") != is_adaptive:
-        raise RefusedError(Reason.MALFORMED, "the update is not masked in the round's encoding")
-    if not is_adaptive:
-        return
-    report = header.masking
-    if not 0 <= report.norm < math.inf:
-        raise RefusedError(Reason.MALFORMED, f"a norm of {report.norm}")
-    if report.needs_full_encoding and not (state.masking and state.masking.can_be_compact):
-        raise RefusedError(Reason.MALFORMED, "the round has the full encoding already")
-    has_values = not (report.missing_bits or report.needs_full_encoding)
-    if has_values and len(report.weight) != secagg.WEIGHT_NBYTES:
-        raise RefusedError(Reason.MALFORMED, f"a masked weight of {len(report.weight)} bytes")
-    if report.missing_bits and report.repeat >= secagg.MAX_REPEATS:
-        raise RefusedError(Reason.MALFORMED, "the round's masking cannot be repeated any more")
-    for name, bits in report.missing_bits.items():
-        if name not in model.offsets or not 0 < bits <= _MAX_MISSING_BITS:
-            raise RefusedError(Reason.MALFORMED, f"{bits} more bits for the range of {name[:80]!r}")
+def check_release(release: pb.Release) -> None:
+    if len(release.filters) > MOST_FILTERS or any(len(name) > 64 for name in release.filters):
+        raise RefusedError(Reason.MALFORMED, "the release names too many filters, or too long ones")
 
 
 def check_round(header: pb.UpdateHeader, state: JobState) -> None:
@@ -187,8 +156,10 @@ def check_round(header: pb.UpdateHeader, state: JobState) -> None:
         raise RefusedError(Reason.WRONG_ROUND, f"it is for round {header.round}, the job is at {state.round}")
     if header.round < state.round or state.phase is not Phase.TRAINING:
         raise RefusedError(Reason.ROUND_CLOSED, f"round {header.round}")
-    if state.masking is not None and header.masking.repeat != state.masking.repeat:
-        raise RefusedError(Reason.ROUND_CLOSED, "the round's masking has begun again")
+    if (masking := state.masking) is not None:
+        is_awaited = state.sum_step == Step.MASK and header.digest == state.sum_id and header.site in masking.members
+        if not is_awaited:
+            raise RefusedError(Reason.ROUND_CLOSED, "the update is masked for a void sum")
     if header.site in state.arrivals:
         raise RefusedError(Reason.ALREADY_SUBMITTED, f"round {header.round}")
 
@@ -219,22 +190,14 @@ def _summaries_message(stored: bytes) -> pb.Summaries | None:
     return pb.Summaries.FromString(stored) if stored else None
 
 
-def read_release(header: pb.UpdateHeader) -> events.Release | None:
-    """Return the gateway's report of how it filtered the update; None if the header has none."""
-    return events.Release.model_validate(header.release, from_attributes=True) if header.HasField("release") else None
+def read_release(release: pb.Release) -> events.Release:
+    """Return a gateway's report of how it has filtered an update.
 
-
-def read_masking_report(header: pb.UpdateHeader) -> events.MaskingReport | None:
-    if not header.HasField("masking"):
-        return None
-    report = header.masking
-    norm = report.norm if report.HasField("norm") else None
-    return events.MaskingReport(
-        weight=report.weight,
-        norm=norm,
-        missing_bits=dict(report.missing_bits),
-        needs_full_encoding=report.needs_full_encoding,
-    )
+    Raises:
+        RefusedError: MALFORMED.
+    """
+    check_release(release)
+    return events.Release.model_validate(release, from_attributes=True)
 
 
 def model_ref(model: events.Model) -> pb.ModelRef:
@@ -282,26 +245,38 @@ def _test_instruction(state: JobState, site: str, best: Candidate) -> pb.Evaluat
     return instruction
 
 
+def _abort_for(state: JobState, name: str) -> pb.Refusal | None:
+    site = state.sites[name]
+    if site.is_dismissed:
+        return pb.Refusal(reason=Reason.SITE_REVOKED.value)
+    if state.failure is not None:
+        return _failure_message(state.failure)
+    if site.failure is not None and site.is_rejected:
+        return pb.Refusal(reason=site.failure.reason.value, message=site.failure.message)
+    return None
+
+
 def instruction_for(state: JobState, site: str) -> pb.HubMessage:
     """Return the message that tells a site what to do next: train, evaluate, wait, finish or abort."""
-    if state.sites[site].is_dismissed:
-        return pb.HubMessage(abort=pb.Refusal(reason=Reason.SITE_REVOKED.value))
-    if state.failure is not None:
-        return pb.HubMessage(abort=_failure_message(state.failure))
+    if (abort := _abort_for(state, site)) is not None:
+        return pb.HubMessage(abort=abort)
     selection = state.selection
     latest, best = selection.latest, selection.chosen
     why = _AWAITED.get(state.phase, "the other sites")
     match state.phase:
-        case Phase.TRAINING if site not in state.round_sites or state.renews_masks:
-            # Once its gateway has the new masks, a trainer gets its task again, and submits its stored update.
-            why = "new masks" if site in state.round_sites else "the next round"
-        case Phase.TRAINING if latest is not None and site not in state.arrivals:
+        case Phase.TRAINING if site not in state.expected_sites:
+            why = "the next round"
+        case Phase.TRAINING if site in state.outdated_sites:
+            why = "the site's upgrade"
+        # A trainer goes on offering a masked update, because a void sum needs it again.
+        case Phase.TRAINING if latest is not None and (site not in state.arrivals or state.masking is not None):
             train = pb.Train(
                 round=state.round,
                 model=model_ref(latest.model),
                 evaluate=state.plan.validates(latest.round),
                 contributed_round=_contributed_round(state, site),
                 lacks_site=latest.was_absent(site),
+                rejections=state.sites[site].rejections,
             )
             if state.plan.model.local and selection.locally_kept is not None:
                 train.best_round = selection.locally_kept.round
@@ -320,45 +295,6 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
     return pb.HubMessage(wait=pb.Wait(why=why))
 
 
-def masking_step(
-    state: JobState,
-    site: str,
-    exponents: Sequence[int],
-    aliases: Sequence[str] = (),
-    compaction: secagg.Compaction = secagg.FULL,
-) -> pb.HubMessage | None:
-    """Return the step of secure aggregation that the site's gateway must answer; None if no answer is due."""
-    masking = state.masking
-    if masking is None or state.can_aggregate or state.is_over:
-        return None
-    if site not in state.round_sites or site in masking.posts.get(masking.step, ()):
-        return None
-    posts = masking.received(masking.step - 1)
-    if masking.step == Step.CHECK_CONSISTENCY and state.closed is not None:
-        posts = dict(state.closed.counted)
-    if masking.step == Step.MASK and masking.rules >= events.MaskingRules.OWN_SHARES:
-        # A gateway checks that its own post is unchanged.
-        posts = {sender: post if sender == site else _share_for(site, post) for sender, post in posts.items()}
-    open_step = cast("pb.MaskingStep.Step.ValueType", masking.step)
-    step = pb.MaskingStep(round=state.round, step=open_step, posts=posts, repeat=masking.repeat)
-    if masking.step == Step.MASK:
-        step.exponents.extend(exponents)
-        step.aliases.extend(aliases)
-        step.encoding = Step.ADAPTIVE if masking.is_adaptive else Step.FIXED
-        if compaction:
-            step.compaction.CopyFrom(compaction.message())
-    return pb.HubMessage(masking=step)
-
-
-def _share_for(site: str, post: bytes) -> bytes:
-    """Reduce another site's post of encrypted key shares to the one share that `site` can decrypt."""
-    try:
-        shares = pb.Shares.FromString(post).shares
-    except DecodeError:
-        return b""  # the gateway names the sender when it needs the share
-    return pb.Shares(shares={site: shares.get(site, b"")}).SerializeToString()
-
-
 def _failure_message(failure: events.JobFailed) -> pb.Refusal:
     return pb.Refusal(reason=failure.reason.value, message=failure.message)
 
@@ -370,9 +306,9 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         round=state.round,
         rounds=state.plan.rounds.count,
         attempt=state.attempt,
-        arrived=len(state.evaluations if state.phase is Phase.EVALUATING else state.arrivals),
+        arrived=len(state.evaluations if state.phase is Phase.EVALUATING else state.delivered),
         quorum=state.plan.rounds.quorum,
-        quorum_met=state.is_quorum(state.arrivals),
+        quorum_met=state.is_quorum(state.delivered),
         sites=[_site_status(state, connections, name) for name in state.plan.sites],
         excused=pb.Excused(sites=sorted(connections.excused), scheduled=sorted(connections.scheduled)),
         updated_at=now,
@@ -399,6 +335,8 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         status.best_sites.CopyFrom(state.best_sites.message())
     if state.failure is not None:
         status.failure.CopyFrom(_failure_message(state.failure))
+    elif (obstacle := find_obstacle(state, connections.away().keys())) is not None:
+        status.obstacle.CopyFrom(obstacle)
     return status
 
 
@@ -411,7 +349,7 @@ def site_state(state: JobState, connections: Connections, name: str) -> str:
         if state.is_over and connection.attaches and connection.away_since >= state.last_event_at:
             return "Attending"  # it stayed until the job ended
         return "Lost" if state.sites[name].cases is not None else "Absent"
-    if name in state.arrivals and not state.is_over:
+    if name in state.delivered and not state.is_over:
         return "Submitted"
     return "Training" if state.phase is Phase.TRAINING and not state.plan.is_external(name) else "Attending"
 
@@ -505,7 +443,7 @@ class History:
         counted = [self._arrivals[site] for site in sorted(closed.counted)]
         for arrival in counted:
             yield _part(arrival, made.shares.get(arrival.site, 0.0), made.measures.get(arrival.site))
-        times = [arrival.at for arrival in counted]
+        times = [arrival.own_end for arrival in counted]
         yield pb.Observation(
             round_closed=pb.RoundClosed(
                 round=closed.round,
@@ -513,7 +451,7 @@ class History:
                 missing=closed.missing,
                 opened_at=self._opened_at,
                 closed_at=closed.at,
-                wait_seconds=max(times) - min(times),
+                wait_seconds=max(times, default=0) - min(times, default=0),
                 aggregate_seconds=made.seconds,
                 model=model_ref(made.model),
                 is_unchanged=made.model.digest == self._digest,

@@ -151,7 +151,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
     if state.phase is Phase.TRAINING:
         counts_from = round_counts_from(state, job.connections.away(), job.connections.extensions(state))
         yield "round_deadline_timestamp_seconds", (), counts_from + plan.rounds.deadline_s
-    yield "updates_arrived", (), len(state.arrivals)
+    yield "updates_arrived", (), len(state.delivered)
     yield "quorum", (), plan.rounds.quorum
     yield from _score_samples(state)
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
@@ -343,8 +343,8 @@ class Metrics(Collector):
         for update in updates:
             for stage, seconds in stages_of(update, before.opened_at).items():
                 self._stages.labels(stage).observe(seconds)
-        times = [update.at for update in updates]
-        self._stages.labels("wait").observe(max(times) - min(times))
+        times = [update.own_end for update in updates]
+        self._stages.labels("wait").observe(max(times, default=0) - min(times, default=0))
         self._stages.labels("aggregate").observe(event.seconds)
         self._rounds.observe(event.at - before.opened_at)
 

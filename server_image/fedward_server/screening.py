@@ -18,11 +18,12 @@ from fedward_protocol.encodings.updates import unshared_tensors
 from fedward_protocol.normalisation import weight_names
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import UPDATE_REFUSED
+from fedward_protocol.secure_aggregation import ABSURD, stands_out
 from fedward_protocol.tensors import Layout, Values
-from fedward_server.events import Measure, UpdateArrived
+from fedward_server.events import Measure, UpdateArrived, UpdateReady
 
-ABSURD = 100.0
-"""An update is left out if its norm is over this many times the expected one, and also exceeds the model's norm."""
+Screened = UpdateArrived | UpdateReady
+
 LONG = 10.0
 """An update counts as unusually long if its norm is over this many times the one that the other updates suggest."""
 LEAST_AGREEMENT = 0.2
@@ -49,7 +50,7 @@ def trained_tensors(model: Layout, plan: Plan) -> frozenset[str]:
 
 
 def screen(
-    updates: Sequence[UpdateArrived], conducts: Mapping[str, Conduct], plan: Plan, model_norm: Callable[[], float]
+    updates: Sequence[Screened], conducts: Mapping[str, Conduct], plan: Plan, model_norm: Callable[[], float]
 ) -> dict[str, Measure]:
     """Return by site the L2 norm of its update and the expected norm, and mark vastly larger updates as refused.
 
@@ -75,8 +76,9 @@ def screen(
         is_refused = not has_noise and update.norm > ABSURD * reference > 0
         if is_refused:
             whole = model_norm()
+            exceeds_model = update.exceeds_model if isinstance(update, UpdateReady) else update.norm > whole
             # With a model of zeros and only one other update, either update could be the faulty one.
-            is_refused = update.norm > whole and (whole > 0 or len(expected) > 1)
+            is_refused = exceeds_model and (whole > 0 or len(expected) > 1)
         measures[update.site] = Measure(norm=update.norm, expected_norm=typical or None, is_refused=is_refused)
     left = len(updates) - sum(each.is_refused for each in measures.values())
     if left < plan.aggregation.fewest_updates:  # a robust rule needs them all, and withstands the absurd ones
@@ -85,23 +87,15 @@ def screen(
 
 
 def refuse_masked(
-    updates: Sequence[UpdateArrived],
-    sizes: Mapping[str, int],
-    conducts: Mapping[str, Conduct],
-    plan: Plan,
-    model_norm: float,
+    ready: Sequence[UpdateReady], conducts: Mapping[str, Conduct], plan: Plan, model_norm: float
 ) -> dict[str, Measure]:
-    """Return the sites whose masked updates are absurdly long, judged by the norms that their gateways report.
-
-    Masks hide a site's steps and training cases, so `sizes` stands in for them: each site's validation cases.
-    """
-    stated = [
-        update.model_copy(update={"norm": update.masking.norm, "samples": sizes.get(update.site, 0)})
-        for update in updates
-        if update.masking is not None
-    ]
-    measures = screen(stated, conducts, plan, lambda: model_norm)
-    return {site: measure for site, measure in sorted(measures.items()) if measure.is_refused}
+    """Return the sites whose masked updates are absurdly long, by the lengths that their gateways have reported."""
+    refused = {}
+    for site, measure in sorted(screen(ready, conducts, plan, lambda: model_norm).items()):
+        others = [each.norm or 0.0 for each in ready if each.site != site]
+        if measure.is_refused and stands_out(measure.norm, others):
+            refused[site] = measure
+    return refused
 
 
 def _kept(measure: Measure) -> Measure:
@@ -109,7 +103,7 @@ def _kept(measure: Measure) -> Measure:
     return measure.model_copy(update={"is_refused": False, "is_tolerated": is_tolerated})
 
 
-def _peers(update: UpdateArrived, updates: Sequence[UpdateArrived], growth: Mapping[str, float]) -> list[UpdateArrived]:
+def _peers(update: Screened, updates: Sequence[Screened], growth: Mapping[str, float]) -> list[Screened]:
     """Return the other sites' updates with which `update` is compared.
 
     A site with a filter that this update lacks is not comparable, because filters can shorten an update by any factor.
@@ -123,7 +117,7 @@ def _peers(update: UpdateArrived, updates: Sequence[UpdateArrived], growth: Mapp
     return [other for other in comparable if other.site != update.site]
 
 
-def _expected_norms(update: UpdateArrived, peers: Sequence[UpdateArrived]) -> list[float]:
+def _expected_norms(update: Screened, peers: Sequence[Screened]) -> list[float]:
     """Return the norm that `update` would be expected to have, once from each peer's update.
 
     More steps make an update longer, and so do fewer cases, whose noise averages out less.
@@ -135,14 +129,14 @@ def _expected_norms(update: UpdateArrived, peers: Sequence[UpdateArrived]) -> li
     ]
 
 
-def work_ratio(update: UpdateArrived, other: UpdateArrived) -> float:
+def work_ratio(update: Screened, other: Screened) -> float:
     """Return how many times as many steps lie behind `update` as behind `other`, or else as many cases."""
-    if update.report.steps and other.report.steps:
-        return update.report.steps / other.report.steps
+    if update.steps and other.steps:
+        return update.steps / other.steps
     return update.samples / max(other.samples, 1)
 
 
-def _filters_of(update: UpdateArrived) -> frozenset[str]:
+def _filters_of(update: Screened) -> frozenset[str]:
     return frozenset(update.release.filters if update.release else ())
 
 

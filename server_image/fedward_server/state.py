@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+import hashlib
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from fedward_protocol.classifier import given_thresholds
@@ -15,15 +16,16 @@ from fedward_protocol.members import Members
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
-from fedward_protocol.secure_aggregation import FULL, Compaction, exponents, headroom_for_sum
-from fedward_protocol.tensors import Layout, TensorFile
+from fedward_protocol.releases import Release, release_of
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
-from fedward_server.compaction import choose_compaction
 from fedward_server.screening import Conduct
 from fedward_server.selection import Selection
 
-Step = pb.MaskingStep
+Step = pb.SumStep
+
+SUMS_SINCE = Release(0, 14)
+"""The first release whose gateways can join today's secure sums."""
 
 
 class Phase(StrEnum):
@@ -87,6 +89,12 @@ class Site:
     """The round of the last model for which the site released a score."""
     validation_revision: int | None = None
     """How often the site's validation cases had changed before its last score; None until it has sent one."""
+    software: str = ""
+    """The version of the site's gateway, as in "fedward 0.14.0"."""
+    rejections: int = 0
+    """How often the site was stopped because of an absurdly long update."""
+    is_rejected: bool = False
+    """Whether that is the cause of `failure`."""
 
     @property
     def reason_gone(self) -> Reason | None:
@@ -108,79 +116,23 @@ class Site:
 
 @dataclass(frozen=True, slots=True)
 class Masking:
-    """The state of one round's secure aggregation: its current step, and the sites' messages so far."""
+    """The secure aggregation of the open round: which sites are ready, and how far their sum is."""
 
-    opened_at: float
-    """When the open step began."""
-    step: int = Step.ADVERTISE_KEYS
-    posts: Mapping[int, Mapping[str, events.MaskingPosted]] = field(default_factory=dict)
-    """The sites' answers, by step and then by site."""
-    rules: events.MaskingRules = events.MASKING_RULES
-    """The rules of the event that has opened the step in which the sites mask their updates."""
-    last_total_weight: float = 0.0
-    changes: events.Changes | None = None
-    """What the earlier rounds' sums have shown."""
-    tries_compaction: bool = False
-    repeat: int = 0
-    """How often the round's masking has begun again."""
-    added_bits: Mapping[str, int] = field(default_factory=dict)
-    """By how many bits the repeats have widened the ranges of some tensors."""
-    refused: frozenset[str] = frozenset()
-    """The sites whose updates were absurdly long."""
-    absent: frozenset[str] = frozenset()
-    """The sites that had sent no update when the masking began again. They could need yet another repeat."""
+    ready: Mapping[str, events.UpdateReady] = field(default_factory=dict)
+    sum: events.SumBegun | None = None
+    posts: Mapping[int, Mapping[str, bytes]] = field(default_factory=dict)
+    """The members' answers, by step and then by site."""
+    out: frozenset[str] = frozenset()
+    """The members that have left the sum."""
+    voided: tuple[events.SumVoided, ...] = ()
+    """The round's earlier sums."""
 
     @property
-    def is_adaptive(self) -> bool:
-        return self.rules >= events.MaskingRules.ADAPTIVE
+    def members(self) -> tuple[str, ...]:
+        return self.sum.roster.members if self.sum else ()
 
-    @property
-    def renews_masks(self) -> bool:
-        """Whether the sites have their updates, and still agree on the fresh masks for them."""
-        return self.repeat > 0 and self.step < Step.MASK
-
-    def exponents(self, model: TensorFile, plan: Plan) -> list[int]:
-        """Return the fixed-point ranges that the sites receive."""
-        has_fine_ranges = self.rules >= events.MaskingRules.FINE_RANGES
-        has_wide_biases = self.rules >= events.MaskingRules.WIDE_BIASES
-        ranges = exponents(model, plan, has_fine_ranges=has_fine_ranges, has_wide_biases=has_wide_biases)
-        if not self.is_adaptive:
-            return ranges
-        headroom = headroom_for_sum(plan, self.last_total_weight)
-        names = (spec.name for spec in model.layout.encoded("fp32").specs)
-        return [bits + headroom + self.added_bits.get(name, 0) for name, bits in zip(names, ranges, strict=True)]
-
-    @property
-    def can_be_compact(self) -> bool:
-        return self.tries_compaction and self.is_adaptive and self.repeat == 0
-
-    def compaction(self, model: Layout, plan: Plan, ranges: Sequence[int]) -> Compaction:
-        """Return the compaction that the sites receive with these `exponents`."""
-        return choose_compaction(plan, model, ranges, self.changes) if self.can_be_compact else FULL
-
-    def received(self, step: int) -> dict[str, bytes]:
-        """Return the message that each site has sent in a step of the secure aggregation, by site."""
-        return {site: post.data for site, post in self.posts.get(step, {}).items()}
-
-    def add(self, post: events.MaskingPosted) -> Masking:
-        """Return a copy of this state with `post` added."""
-        posts_of_step = {**self.posts.get(post.step, {}), post.site: post}
-        return replace(self, posts={**self.posts, post.step: posts_of_step})
-
-    def after(self, closed: events.MaskingStepClosed) -> Masking:
-        """Return a copy of this state in which the next step is open."""
-        opened = replace(self, step=closed.step + 1, opened_at=closed.at)
-        if opened.step != Step.MASK:
-            return opened
-        return replace(opened, rules=closed.rules)
-
-    def repeated(self, event: events.MaskingRepeated, absent: frozenset[str]) -> Masking:
-        """Return a copy of this state in which the first step is open again, for the full encoding."""
-        added_bits = dict(self.added_bits)
-        for name, bits in event.missing_bits.items():
-            added_bits[name] = added_bits.get(name, 0) + bits
-        begun = replace(self, opened_at=event.at, step=Step.ADVERTISE_KEYS, posts={})
-        return replace(begun, repeat=self.repeat + 1, added_bits=added_bits, absent=absent)
+    def posts_of(self, step: int) -> Mapping[str, bytes]:
+        return self.posts.get(step, {})
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,8 +212,9 @@ class JobState:
     total_weight: float = 0.0
     changes: events.Changes | None = None
     """With secure aggregation, these three are those that were recorded with the latest model."""
-    repeated_rounds: frozenset[int] = frozenset()
-    """The rounds whose masking has begun again."""
+    void_rounds: frozenset[int] = frozenset()
+    """The rounds whose updates could not be summed."""
+    awaits_upgrade_since: float | None = None
 
     @property
     def best_sites(self) -> ModelSites:
@@ -311,19 +264,47 @@ class JobState:
         return tuple(name for name in self.plan.quorum_sites if not self.sites[name].is_dismissed)
 
     @property
-    def round_sites(self) -> tuple[str, ...]:
-        """The sites in the open round; with secure aggregation, only those that answered the previous step."""
+    def outdated_sites(self) -> tuple[str, ...]:
+        """The sites that a job with secure aggregation still needs for its rounds, and whose release is too old."""
+        has_rounds_left = self.last_round > 0 and self.phase in (Phase.WAITING, Phase.TRAINING, Phase.AGGREGATING)
+        if not (self.plan.aggregation.is_secure and has_rounds_left):
+            return ()
+        outdated = []
+        for name in self.expected_sites:
+            site = self.sites[name]
+            release = release_of(site.software.removeprefix("fedward "))
+            if release is not None and release < SUMS_SINCE and site.failure is None:
+                outdated.append(name)
+        return tuple(outdated)
+
+    @property
+    def delivered(self) -> dict[str, float]:
+        """When each site's update of the open round has arrived or, with secure aggregation, was ready."""
+        updates = self.arrivals if self.masking is None else self.masking.ready
+        return {site: update.at for site, update in updates.items()}
+
+    @property
+    def sum_step(self) -> pb.SumStep.Step.ValueType:
+        """The step of secure aggregation that is open."""
         masking = self.masking
         if masking is None:
-            return self.expected_sites
-        left_out = masking.refused | masking.absent
-        if masking.step == Step.ADVERTISE_KEYS:
-            return tuple(site for site in self.expected_sites if site not in left_out)
-        if masking.step == Step.CHECK_CONSISTENCY and self.closed is not None:
-            # The previous step is answered with the masked update, and not with a post.
-            return tuple(site for site in self.expected_sites if site in self.closed.counted)
-        answered = masking.posts.get(masking.step - 1, ())
-        return tuple(site for site in self.expected_sites if site in answered and site not in left_out)
+            return Step.NONE
+        if masking.sum is None:
+            return Step.READY
+        if self.closed is not None:
+            return Step.REVEAL
+        for step in (Step.KEYS, Step.SHARES):
+            if len(masking.posts_of(step)) < len(masking.members):
+                return step
+        return Step.MASK
+
+    @property
+    def sum_id(self) -> bytes:
+        """Identifies the open sum, or the wait for its members. With the time, a restored hub uses no id twice."""
+        assert self.masking is not None, "only a masked round has sums"
+        begun_at = self.masking.sum.at if self.masking.sum else self.opened_at
+        identity = (self.attempt, self.round, len(self.masking.voided), self.masking.members, begun_at)
+        return hashlib.sha256(repr(identity).encode()).digest()
 
     @property
     def untested_sites(self) -> tuple[str, ...]:
@@ -357,14 +338,9 @@ class JobState:
         """Whether the round is closed and, with secure aggregation, a quorum has sent the shares for unmasking."""
         if self.closed is None:
             return False
-        if self.masking is None:
+        if self.masking is None or not self.closed.counted:
             return True
-        return len(self.masking.posts.get(Step.UNMASK, ())) >= self.plan.rounds.quorum
-
-    @property
-    def renews_masks(self) -> bool:
-        """Whether the open round's masked updates are void, and the new masks are not agreed yet."""
-        return self.masking is not None and self.masking.renews_masks
+        return len(self.masking.posts_of(Step.REVEAL)) >= self.plan.rounds.quorum
 
     @property
     def sites_without_findings(self) -> frozenset[str]:
@@ -413,6 +389,6 @@ class JobState:
     def kept_rounds(self) -> frozenset[tuple[int, int]]:
         """The (attempt, round) pairs whose update files are needed: the open round, or the one being aggregated."""
         rounds = {(update.attempt, update.round) for update in self.arrivals.values()}
-        if self.phase is Phase.TRAINING and not self.renews_masks:
+        if self.phase is Phase.TRAINING and self.sum_step != Step.READY:
             rounds.add((self.attempt, self.round))  # its uploads may be under way
         return frozenset(rounds)

@@ -32,17 +32,16 @@ from fedward_server.messages import (
     check_certificate,
     check_header,
     check_job,
-    check_masking_report,
     check_round,
     check_site,
     is_acknowledged,
-    read_masking_report,
     read_release,
     read_report,
 )
 from fedward_server.screening import trained_tensors
 from fedward_server.slots import Slot, Slots
 from fedward_server.state import JobState, Phase
+from fedward_server.unmasking import vector_of
 from fedward_server.uploads import Upload
 
 TRANSFERS = 8
@@ -164,24 +163,40 @@ class Transfers:
         try:
             check_job(header.job, job.state)
             if not is_acknowledged(header, job.state):
-                check_header(header, job.state, largest_update_nbytes(job.layout, job.plan.transport.encoding))
-                check_masking_report(header, job.state, job.layout)
+                await self._check_header(header)
                 async with self._uploads.take() as slot:
                     upload = await asyncio.to_thread(self._open_upload, header)
                     yield pb.UpdateReply(resume_from=upload.offset)
                     if not await self._receive_chunks(header, upload, parts, slot):
                         return
+                    digest = header.digest
+                    if job.plan.aggregation.is_secure:
+                        if (last := await _next_part(parts, CHUNK_WAIT_S + upload.offset / RESUME_BYTES_PER_S)) is None:
+                            return
+                        digest = last.chunk.digest
                     # Shielded: checking gigabytes may take longer than a bad link holds.
-                    await asyncio.shield(self._accept(header, upload, started))
+                    await asyncio.shield(self._accept(header, upload, digest, started))
             yield pb.UpdateReply(receipt=receipt)
         except RefusedError as error:
             count_refusal(job, error, header.site, "SubmitUpdate")
             yield pb.UpdateReply(refusal=to_message(error))
 
-    async def _accept(self, header: pb.UpdateHeader, upload: Upload, started: float) -> None:
+    async def _check_header(self, header: pb.UpdateHeader) -> None:
+        job = self._job
+        state = job.state
+        if not job.plan.aggregation.is_secure:
+            check_header(header, state, largest_update_nbytes(job.layout, job.plan.transport.encoding))
+            return
+        check_round(header, state)
+        nbytes = vector_of(state, job.layout, await job.proposed_encoding(state)).nbytes
+        check_header(header, job.state, nbytes)
+        if header.nbytes != nbytes:
+            raise RefusedError(Reason.MALFORMED, f"a masked update of {header.nbytes} bytes instead of {nbytes}")
+
+    async def _accept(self, header: pb.UpdateHeader, upload: Upload, digest: bytes, started: float) -> None:
         """Check a complete update and record its arrival."""
         job = self._job
-        norms = await asyncio.to_thread(_verify, upload, header, job.layout, job.plan)
+        norms = await asyncio.to_thread(_verify, upload, digest, header, job.layout, job.plan)
         try:
             await job.record(partial(_arrived, header, norms, started))
         except RefusedError:
@@ -207,12 +222,8 @@ class Transfers:
         """
         job, wait_s = self._job, CHUNK_WAIT_S + upload.offset / RESUME_BYTES_PER_S
         while upload.offset < header.nbytes:
-            try:
-                async with asyncio.timeout(wait_s):
-                    with slot.waiting_for_link():
-                        part = await anext(parts, None)
-            except TimeoutError:
-                return False
+            with slot.waiting_for_link():
+                part = await _next_part(parts, wait_s)
             wait_s = CHUNK_WAIT_S
             if part is None:
                 return False
@@ -227,6 +238,15 @@ class Transfers:
         return True
 
 
+async def _next_part(parts: AsyncIterator[pb.UpdatePart], wait_s: float) -> pb.UpdatePart | None:
+    """Return a stream's next message; None if the stream ends or stalls."""
+    try:
+        async with asyncio.timeout(wait_s):
+            return await anext(parts, None)
+    except TimeoutError:
+        return None
+
+
 async def _read_parts(context: Context) -> AsyncGenerator[pb.UpdatePart]:
     while isinstance(part := await context.read(), pb.UpdatePart):
         yield part
@@ -237,13 +257,13 @@ class _Norms(NamedTuple):
     whole: float | None = None
 
 
-def _verify(upload: Upload, header: pb.UpdateHeader, model: Layout, plan: Plan) -> _Norms:
+def _verify(upload: Upload, digest: bytes, header: pb.UpdateHeader, model: Layout, plan: Plan) -> _Norms:
     """Make the update durable, and return its norms unless it is masked; delete it if its contents are invalid."""
-    upload.finish()
+    upload.finish(digest)
+    if plan.aggregation.is_secure:
+        return _Norms()
     try:
         update = open_update(upload.path, model, plan.transport.encoding)
-        if plan.aggregation.is_secure:
-            return _Norms()
         whole = norm_of(update, model, model.offsets) if shows_added_clip(plan, header.release.filters) else None
         return _Norms(norm_of(update, model, trained_tensors(model, plan)), whole)
     except RefusedError:
@@ -260,6 +280,8 @@ def _arrived(
     if is_acknowledged(header, state):
         return None
     check_round(header, state)
+    masking = state.masking
+    waited_s = masking.sum.at - masking.ready[header.site].at if masking and masking.sum else 0.0
     return events.UpdateArrived(
         at=now,
         site=header.site,
@@ -268,12 +290,10 @@ def _arrived(
         digest=header.digest,
         nbytes=header.nbytes,
         samples=header.samples,
-        masked_samples=header.masked_samples,
-        masked_weight=header.masked_weight,
-        masking=read_masking_report(header),
         report=read_report(header.report),
-        release=read_release(header),
+        release=read_release(header.release) if header.HasField("release") else None,
         submit_seconds=now - started,
         norm=norms.trained,
         whole_norm=norms.whole,
+        waited_seconds=waited_s,
     )

@@ -15,11 +15,10 @@ from fedward_protocol.scores.overall import WITHHELD, awaits_first_score, is_out
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
-from fedward_server.compaction import tries_compaction
 from fedward_server.scores import Evaluated, combine, has_score, means_by_presence, smallest_sizes, thresholds
 from fedward_server.screening import Conduct
 from fedward_server.selection import Attendance, Candidate, Selection
-from fedward_server.state import JobState, Masking, Part, Phase, Site, Step, TimedRound, TimedValidation
+from fedward_server.state import JobState, Masking, Part, Phase, Site, TimedRound, TimedValidation
 
 _TIMED_ROUNDS = 5
 """The number of recent rounds from which a job's pace is taken."""
@@ -55,10 +54,10 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
         case events.AttemptStarted():
             return _start_attempt(state, event)
         case events.SiteJoined():
-            joined = replace(state.sites[event.site], cases=event.cases, failure=None)
+            joined = replace(state.sites[event.site], cases=event.cases, software=event.software, failure=None)
             return _with_site(state, event.site, joined)
         case events.SiteFailed():
-            failed = replace(state.sites[event.site], failure=event)
+            failed = replace(state.sites[event.site], failure=event, is_rejected=False)
             return _with_site(state, event.site, failed)
         case events.SiteDismissed():
             return _dismiss(state, event.site)
@@ -68,18 +67,23 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
             return replace(state, phase=Phase.EVALUATING, opened_at=event.at)
         case events.TrainingStarted():
             return _start_masking(replace(state, phase=Phase.TRAINING, round=1, opened_at=event.at))
-        case events.MaskingPosted():
-            return replace(state, masking=state.masking and state.masking.add(event))
-        case events.MaskingStepClosed():
-            return replace(state, masking=state.masking and state.masking.after(event))
-        case events.MaskingRepeated():
-            return _repeat_masking(state, event)
+        case events.UpgradeAwaited():
+            return replace(state, awaits_upgrade_since=event.at)
+        case events.UpgradeEnded():
+            waited_s = event.at - (state.awaits_upgrade_since or event.at)
+            return replace(state, awaits_upgrade_since=None, started_at=state.started_at + waited_s, opened_at=event.at)
+        case events.UpdateReady() | events.SumBegun() | events.SumPosted() | events.SumLeft():
+            return replace(state, masking=state.masking and _advance_sum(state.masking, event))
+        case events.SumVoided():
+            # The sites report again, because they may have helped to open this sum since their last report.
+            masking = state.masking and Masking(voided=(*state.masking.voided, event))
+            return replace(state, phase=Phase.TRAINING, arrivals={}, closed=None, masking=masking)
         case events.UpdatesRefused():
             return _refuse_updates(state, event)
         case events.UpdateArrived():
             return _take_update(state, event)
         case events.RoundClosed():
-            return _close_round(state, event)
+            return replace(state, phase=Phase.AGGREGATING, closed=event)
         case events.ModelMade():
             return _take_model(state, event)
         case events.BudgetsSpent():
@@ -104,35 +108,40 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
 
 def _start_masking(state: JobState) -> JobState:
     """Start the secure aggregation of a round that has just opened."""
-    if state.plan.aggregation.is_secure and state.phase is Phase.TRAINING:
-        masking = Masking(
-            state.opened_at,
-            last_total_weight=state.total_weight,
-            changes=state.changes,
-            tries_compaction=tries_compaction(state.plan, state.round, state.repeated_rounds),
-        )
-        return replace(state, masking=masking)
-    return replace(state, masking=None)
+    is_masked = state.plan.aggregation.is_secure and state.phase is Phase.TRAINING
+    return replace(state, masking=Masking() if is_masked else None)
 
 
-def _repeat_masking(state: JobState, event: events.MaskingRepeated) -> JobState:
-    """Drop the open round's masked updates, and begin its masking again with the sites that have sent them."""
-    assert state.masking is not None, "only a masked round is repeated"
-    absent = frozenset(state.plan.sites - state.arrivals.keys())
-    sites = dict(state.sites)
-    for name in state.arrivals:
-        # Two requests for wider ranges have the same empty file, and the second must not count as a retry.
-        sites[name] = replace(sites[name], receipt=None)
-    masking = state.masking.repeated(event, absent)
-    repeated_rounds = state.repeated_rounds | {event.round}
-    return replace(state, sites=sites, arrivals={}, masking=masking, repeated_rounds=repeated_rounds)
+def _advance_sum(
+    masking: Masking, event: events.UpdateReady | events.SumBegun | events.SumPosted | events.SumLeft
+) -> Masking:
+    match event:
+        case events.UpdateReady():
+            return replace(masking, ready={**masking.ready, event.site: event})
+        case events.SumBegun():
+            return replace(masking, sum=event)
+        case events.SumPosted():
+            posts_of_step = {**masking.posts_of(event.step), event.site: event.data}
+            return replace(masking, posts={**masking.posts, event.step: posts_of_step})
+        case events.SumLeft():
+            return replace(masking, out=masking.out | {event.site})
 
 
 def _refuse_updates(state: JobState, event: events.UpdatesRefused) -> JobState:
     assert state.masking is not None, "plain updates are screened when they are aggregated"
-    masking = replace(state.masking, refused=state.masking.refused.union(event.measures))
+    ready = {site: report for site, report in state.masking.ready.items() if site not in event.measures}
     arrivals = {site: update for site, update in state.arrivals.items() if site not in event.measures}
-    return _with_measures(replace(state, masking=masking, arrivals=arrivals), event.round, event.measures)
+    state = replace(state, masking=replace(state.masking, ready=ready), arrivals=arrivals)
+    message = (
+        f"the site's update of round {event.round} is absurdly long, and the other sites' cannot be summed without it; "
+        "check the trainer's log, the scans' intensities and the GPU"
+    )
+    for name in event.measures if event.stops_sites else ():
+        site = state.sites[name]
+        failure = events.SiteFailed(at=event.at, site=name, reason=Reason.TRAINING_FAILED, message=message)
+        stopped = replace(site, failure=failure, is_rejected=True, rejections=site.rejections + 1)
+        state = _with_site(state, name, stopped)
+    return _with_measures(state, event.round, event.measures)
 
 
 def _with_measures(state: JobState, round_number: int, measures: Mapping[str, events.Measure]) -> JobState:
@@ -188,10 +197,11 @@ def _start_attempt(state: JobState, event: events.AttemptStarted) -> JobState:
     if state.phase is Phase.COMPLETED:
         return state
     # A round that has closed need not be trained again, unless its sum could not be unmasked.
-    if state.can_aggregate and not has_wrong_shares:
+    is_of_earlier_protocol = state.closed is not None and state.masking is not None and state.masking.sum is None
+    if (state.can_aggregate or is_of_earlier_protocol) and not has_wrong_shares:
         return replace(state, phase=Phase.AGGREGATING)
 
-    # Any other round opens again, because sites unmask only what is of their own attempt.
+    # Any other round opens again, because a gateway holds only the update of its own attempt.
     state = replace(state, closed=None, opened_at=event.at)
     if state.round == 0 and state.tested is None:
         return replace(state, phase=Phase.WAITING)
@@ -238,13 +248,6 @@ def _held_out(plan: Plan, summaries: Mapping[str, pb.Summaries]) -> dict[str, Ev
     return {site: evidence_of_scores(sums.moments, sums.presence) for site, sums in read.items()}
 
 
-def _close_round(state: JobState, event: events.RoundClosed) -> JobState:
-    masking = state.masking
-    if masking is not None:
-        masking = replace(masking, step=Step.CHECK_CONSISTENCY, opened_at=event.at)
-    return replace(state, phase=Phase.AGGREGATING, closed=event, masking=masking)
-
-
 def _score_last(state: JobState) -> JobState:
     """Record the scores of the validation that follows the last round."""
     reports = {site: state.evaluations[site] for site in state.plan.sites if site in state.evaluations}
@@ -287,6 +290,8 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
         counted = closed.counted
         state = _score_round(state, closed)
         state = _time_round(state, closed, event.at)
+        if not counted:
+            state = replace(state, void_rounds=state.void_rounds | {closed.round})
 
     chosen_before = state.selection.chosen
     selection = state.selection.with_model(event, counted, state.plan, state.dismissed_sites)
@@ -313,10 +318,10 @@ def _with_contributions(state: JobState, made: events.ModelMade, counted: Collec
     for name in counted:
         part = Part(state.arrivals[name], made.shares.get(name, 0.0), state.opened_at, made.measures.get(name))
         sites[name] = replace(sites[name], part=part)
-        masked = part.update.masking
-        if masked is not None and masked.norm is not None:
+        ready = state.masking.ready.get(name) if state.masking else None
+        if ready is not None and ready.norm is not None:
             # It is too coarse for any finding, and only serves as the site's usual length.
-            measures[name] = events.Measure(norm=masked.norm)
+            measures.setdefault(name, events.Measure(norm=ready.norm))
     return _with_measures(replace(state, sites=sites), made.model.round, measures)
 
 
@@ -326,8 +331,10 @@ def _time_round(state: JobState, closed: events.RoundClosed, now: float) -> JobS
     if not updates:
         return state
     last_arrival = max(updates, key=lambda update: update.at)
-    slowest = last_arrival.site
-    if closed.missing and closed.at - last_arrival.at > _PROMPT_S:
+    slowest_update = max(updates, key=lambda update: update.own_end)
+    slowest = slowest_update.site
+    waited_s = closed.at - last_arrival.at + min(update.waited_seconds for update in updates)
+    if closed.missing and waited_s > _PROMPT_S:
         slowest = closed.missing[0]
     timed = TimedRound(max(0.0, now - state.opened_at), slowest)
 
@@ -335,8 +342,8 @@ def _time_round(state: JobState, closed: events.RoundClosed, now: float) -> JobS
     scored = [update for update in updates if 0 < update.report.evaluate_seconds <= timed.seconds]
     if scored and state.plan.model.is_built_in:
         scoring_s = {update.site: update.report.evaluate_seconds for update in scored}
-        end_without_scoring = max(update.at - scoring_s.get(update.site, 0) for update in updates)
-        timed = replace(timed, scoring_s=last_arrival.at - end_without_scoring)
+        end_without_scoring = max(update.own_end - scoring_s.get(update.site, 0) for update in updates)
+        timed = replace(timed, scoring_s=slowest_update.own_end - end_without_scoring)
         longest = max(scored, key=lambda update: update.report.evaluate_seconds)
         cases = max((mean.count for mean in longest.report.metrics.values()), default=0)
         validation = TimedValidation(longest.site, closed.round - 1, longest.report.evaluate_seconds, cases)
@@ -359,6 +366,7 @@ def _end_training(state: JobState, event: events.BudgetsSpent) -> JobState:
         last_round=last,
         opened_at=event.at,
         arrivals={},
+        closed=None,
         masking=None,
         spent_sites=event.sites,
     )

@@ -172,8 +172,10 @@ class Upload:
             self._hash.update(data)
             self.offset += len(data)
 
-    def finish(self) -> None:
+    def finish(self, digest: bytes | None = None) -> None:
         """Check the digest and make the file durable; from here on no other update can replace it.
+
+        `digest` is that of an update which was masked while it was sent, so that its header could not have it.
 
         Raises:
             RefusedError: WRONG_DIGEST, and the file is deleted, so that it can be sent again; STORAGE_FULL.
@@ -182,7 +184,7 @@ class Upload:
             if self._is_finished:  # by another stream with the same update
                 return
             self._check_open()
-            if self._hash.digest() != self.digest:
+            if self._hash.digest() != (self.digest if digest is None else digest):
                 self._delete()
                 raise RefusedError(Reason.WRONG_DIGEST, f"they have {self._hash.hexdigest()}")
             with refusing_when_full():

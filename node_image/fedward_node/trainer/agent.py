@@ -364,6 +364,8 @@ class Agent:
         _log.info("round begins", extra={"model": instruction.model.digest.hex()[:12]})
         self._state.tidy(instruction.round)
         stored = await asyncio.to_thread(self._state.update, instruction.round, instruction.model.digest)
+        if stored is not None and stored.rejections < instruction.rejections:
+            stored = None  # the hub has refused it, and the hospital may have repaired the cause since
         header = stored or await self._make_update(instruction)
         # The update may come from an earlier attempt that started from the same checkpoint.
         header.job.CopyFrom(self._job)
@@ -419,6 +421,7 @@ class Agent:
             samples=samples,
             epsilon=result.epsilon,
             delta=result.delta,
+            rejections=instruction.rejections,
             report=_build_report(result, fetch_s, evaluation if instruction.evaluate else None),
         )
         self._state.store_update(header)

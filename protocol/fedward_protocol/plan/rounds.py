@@ -26,10 +26,13 @@ class Rounds(Frozen):
     grace_s: Annotated[float, Field(ge=0)]
 
 
+FEWEST_SUMMANDS = 3
+"""The fewest updates in a secure sum. A sum of two would show each of the two sites the other's update."""
+
+
 def secure_quorum(nsites: int) -> int:
     """Return the smallest quorum for secure aggregation.
 
-    A sum of two updates would tell each of the two sites the other's, and with half of the sites or less a malicious
-    hub could have two different sums of a round unmasked.
+    It is a majority, so that two sums of a round always have a site in common, which refuses to open the second one.
     """
-    return max(3, nsites // 2 + 1)
+    return max(FEWEST_SUMMANDS, nsites // 2 + 1)

@@ -50,7 +50,7 @@ def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int
     `part` is the standard deviation of the site's share of the noise. The check reads no scan and no label.
     """
     rate = plan.training.optimizer.lr
-    reference = reference_weight(plan, is_adaptive=True)
+    reference = reference_weight(plan)
     counted = plan.counted_cases(patients)
     share = counted / reference  # the range applies to the weighted update
     largest = max(1.0, rate) * (share * sensitivity + _MAX_DEVIATIONS * part / reference)

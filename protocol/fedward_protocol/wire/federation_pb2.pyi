@@ -1215,8 +1215,8 @@ class SiteMessage(_message.Message):
     PROGRESS_FIELD_NUMBER: _builtins.int
     EVALUATION_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
-    MASKING_FIELD_NUMBER: _builtins.int
     CASES_CHUNK_FIELD_NUMBER: _builtins.int
+    SUM_FIELD_NUMBER: _builtins.int
     cases_chunk: _builtins.bytes
     """of the next evaluation's serialised SingleCases; the gateway does not pass it on"""
     @_builtins.property
@@ -1232,7 +1232,7 @@ class SiteMessage(_message.Message):
         """this site cannot take part any further"""
 
     @_builtins.property
-    def masking(self) -> Global___MaskingPost: ...
+    def sum(self) -> Global___SumPost: ...
     def __init__(
         self,
         *,
@@ -1241,14 +1241,14 @@ class SiteMessage(_message.Message):
         progress: Global___Progress | None = ...,
         evaluation: Global___Evaluation | None = ...,
         failure: Global___Refusal | None = ...,
-        masking: Global___MaskingPost | None = ...,
         cases_chunk: _builtins.bytes = ...,
+        sum: Global___SumPost | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "masking", b"masking", "progress", b"progress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "progress", b"progress", "sum", b"sum"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "masking", b"masking", "progress", b"progress"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "cases_chunk", b"cases_chunk", "evaluation", b"evaluation", "failure", b"failure", "heartbeat", b"heartbeat", "hello", b"hello", "progress", b"progress", "sum", b"sum"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["hello", "heartbeat", "progress", "evaluation", "failure", "masking", "cases_chunk"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["hello", "heartbeat", "progress", "evaluation", "failure", "cases_chunk", "sum"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -1659,7 +1659,7 @@ class HubMessage(_message.Message):
     FINISH_FIELD_NUMBER: _builtins.int
     ABORT_FIELD_NUMBER: _builtins.int
     HEARTBEAT_FIELD_NUMBER: _builtins.int
-    MASKING_FIELD_NUMBER: _builtins.int
+    SUM_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def welcome(self) -> Global___Welcome: ...
     @_builtins.property
@@ -1675,7 +1675,7 @@ class HubMessage(_message.Message):
     @_builtins.property
     def heartbeat(self) -> Global___Heartbeat: ...
     @_builtins.property
-    def masking(self) -> Global___MaskingStep:
+    def sum(self) -> Global___SumStep:
         """for the gateway, which does not pass it on"""
 
     def __init__(
@@ -1688,13 +1688,13 @@ class HubMessage(_message.Message):
         finish: Global___Finish | None = ...,
         abort: Global___Refusal | None = ...,
         heartbeat: Global___Heartbeat | None = ...,
-        masking: Global___MaskingStep | None = ...,
+        sum: Global___SumStep | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["abort", b"abort", "body", b"body", "evaluate", b"evaluate", "finish", b"finish", "heartbeat", b"heartbeat", "masking", b"masking", "train", b"train", "wait", b"wait", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["abort", b"abort", "body", b"body", "evaluate", b"evaluate", "finish", b"finish", "heartbeat", b"heartbeat", "sum", b"sum", "train", b"train", "wait", b"wait", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["abort", b"abort", "body", b"body", "evaluate", b"evaluate", "finish", b"finish", "heartbeat", b"heartbeat", "masking", b"masking", "train", b"train", "wait", b"wait", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["abort", b"abort", "body", b"body", "evaluate", b"evaluate", "finish", b"finish", "heartbeat", b"heartbeat", "sum", b"sum", "train", b"train", "wait", b"wait", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "train", "evaluate", "wait", "finish", "abort", "heartbeat", "masking"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "train", "evaluate", "wait", "finish", "abort", "heartbeat", "sum"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -1861,6 +1861,7 @@ class Train(_message.Message):
     CONTRIBUTED_ROUND_FIELD_NUMBER: _builtins.int
     BEST_ROUND_FIELD_NUMBER: _builtins.int
     LACKS_SITE_FIELD_NUMBER: _builtins.int
+    REJECTIONS_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     evaluate: _builtins.bool
     """evaluate `model` before training, and send the metrics with the update"""
@@ -1870,6 +1871,8 @@ class Train(_message.Message):
     """only with model.local: of the best model so far, whose local tensors the site keeps"""
     lacks_site: _builtins.bool
     """`model` was made in a round without an update of this site"""
+    rejections: _builtins.int
+    """how often the hub has stopped the site for a faulty update; an older update is trained again"""
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
     def __init__(
@@ -1881,10 +1884,11 @@ class Train(_message.Message):
         contributed_round: _builtins.int | None = ...,
         best_round: _builtins.int = ...,
         lacks_site: _builtins.bool = ...,
+        rejections: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "best_round", b"best_round", "contributed_round", b"contributed_round", "evaluate", b"evaluate", "lacks_site", b"lacks_site", "model", b"model", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "best_round", b"best_round", "contributed_round", b"contributed_round", "evaluate", b"evaluate", "lacks_site", b"lacks_site", "model", b"model", "rejections", b"rejections", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
     _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
@@ -2182,22 +2186,26 @@ class Chunk(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     COMPRESSION_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     """in the uncompressed file"""
     data: _builtins.bytes
     """1 MiB at most before compression"""
     compression: _builtins.str
     """"" or "zstd"; each chunk is a frame of its own"""
+    digest: _builtins.bytes
+    """only in an empty chunk after a masked update: the SHA-256 of its bytes"""
     def __init__(
         self,
         *,
         offset: _builtins.int = ...,
         data: _builtins.bytes = ...,
         compression: _builtins.str = ...,
+        digest: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compression", b"compression", "data", b"data", "offset", b"offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compression", b"compression", "data", b"data", "digest", b"digest", "offset", b"offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2248,25 +2256,21 @@ class UpdateHeader(_message.Message):
     RELEASE_FIELD_NUMBER: _builtins.int
     EPSILON_FIELD_NUMBER: _builtins.int
     DELTA_FIELD_NUMBER: _builtins.int
-    MASKED_SAMPLES_FIELD_NUMBER: _builtins.int
-    MASKED_WEIGHT_FIELD_NUMBER: _builtins.int
-    MASKING_FIELD_NUMBER: _builtins.int
+    REJECTIONS_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     round: _builtins.int
     digest: _builtins.bytes
-    """SHA-256 of the whole file that follows"""
+    """SHA-256 of the whole file that follows; of a masked update, the id of its sum"""
     nbytes: _builtins.int
     model_digest: _builtins.bytes
     """the global model that the difference was taken against"""
     samples: _builtins.int
-    """training cases behind it"""
+    """training cases behind it; 0 for a masked update"""
     epsilon: _builtins.float
     """Privacy loss of a patient in this job so far; from the trainer to its gateway, which does not pass it on."""
     delta: _builtins.float
-    masked_samples: _builtins.int
-    """replaces `samples` with secure aggregation in the FIXED encoding"""
-    masked_weight: _builtins.int
-    """beside it, if the plan's weightExponent is not 1"""
+    rejections: _builtins.int
+    """as in Train; the trainer stores it with the update, and the gateway does not pass it on"""
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
@@ -2274,10 +2278,6 @@ class UpdateHeader(_message.Message):
     @_builtins.property
     def release(self) -> Global___Release:
         """filled in by the gateway"""
-
-    @_builtins.property
-    def masking(self) -> Global___MaskingReport:
-        """replaces all three in the ADAPTIVE encoding; filled in by the gateway"""
 
     def __init__(
         self,
@@ -2293,79 +2293,15 @@ class UpdateHeader(_message.Message):
         release: Global___Release | None = ...,
         epsilon: _builtins.float = ...,
         delta: _builtins.float = ...,
-        masked_samples: _builtins.int = ...,
-        masked_weight: _builtins.int = ...,
-        masking: Global___MaskingReport | None = ...,
+        rejections: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "masking", b"masking", "release", b"release", "report", b"report"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "release", b"release", "report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "masked_samples", b"masked_samples", "masked_weight", b"masked_weight", "masking", b"masking", "model_digest", b"model_digest", "nbytes", b"nbytes", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "model_digest", b"model_digest", "nbytes", b"nbytes", "rejections", b"rejections", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UpdateHeader: _TypeAlias = UpdateHeader  # noqa: Y015
-
-@_typing.final
-class MaskingReport(_message.Message):
-    """What the hub receives about a masked update besides its values."""
-
-    DESCRIPTOR: _descriptor.Descriptor
-
-    @_typing.final
-    class MissingBitsEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.str
-        value: _builtins.int
-        def __init__(
-            self,
-            *,
-            key: _builtins.str = ...,
-            value: _builtins.int = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-    REPEAT_FIELD_NUMBER: _builtins.int
-    WEIGHT_FIELD_NUMBER: _builtins.int
-    NORM_FIELD_NUMBER: _builtins.int
-    MISSING_BITS_FIELD_NUMBER: _builtins.int
-    NEEDS_FULL_ENCODING_FIELD_NUMBER: _builtins.int
-    repeat: _builtins.int
-    """as in MaskingStep"""
-    weight: _builtins.bytes
-    """the site's weight in the mean, masked"""
-    norm: _builtins.float
-    """The L2 norm of the trained weights' change, rounded to a power of two. Absent with shared noise."""
-    needs_full_encoding: _builtins.bool
-    """The update does not fit the step's compaction, for whatever cause. `weight` and the update are then empty too."""
-    @_builtins.property
-    def missing_bits(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """By tensor, the bits that its range lacks, in steps of four. If there are any, `weight` and the update are empty."""
-
-    def __init__(
-        self,
-        *,
-        repeat: _builtins.int = ...,
-        weight: _builtins.bytes = ...,
-        norm: _builtins.float | None = ...,
-        missing_bits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
-        needs_full_encoding: _builtins.bool = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_norm", b"_norm", "norm", b"norm"]  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_norm", b"_norm", "missing_bits", b"missing_bits", "needs_full_encoding", b"needs_full_encoding", "norm", b"norm", "repeat", b"repeat", "weight", b"weight"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType__norm: _TypeAlias = _typing.Literal["norm"]  # noqa: Y015
-    _WhichOneofArgType__norm: _TypeAlias = _typing.Literal["_norm", b"_norm"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__norm) -> _WhichOneofReturnType__norm | None: ...
-
-Global___MaskingReport: _TypeAlias = MaskingReport  # noqa: Y015
 
 @_typing.final
 class UpdateReport(_message.Message):
@@ -2542,15 +2478,12 @@ class Receipt(_message.Message):
 Global___Receipt: _TypeAlias = Receipt  # noqa: Y015
 
 @_typing.final
-class MaskingStep(_message.Message):
+class SumStep(_message.Message):
     """---------------------------------------------------------------- secure aggregation
 
-    Secure aggregation of a round (Bonawitz et al., CCS 2017). In each step the gateways of the sites post something, and
-    the aggregator sends the posts to all of them with the next step. In MASK, a site gets its own post whole, and of each
-    other post only the share that is encrypted for it.
-
-    If an update does not fit, nothing is unmasked. The steps begin again with fresh keys, without a compaction and with
-    any wider ranges that it needs, and the trainers submit the same updates again.
+    The sites train first, and report that they are ready. The hub then names the members of a secure sum
+    (fedward_protocol.secure_sum). In each of its steps all members post something, which the hub forwards with the next
+    step. If a member is lost, the sum is void, and the sites report again that they are ready.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -2559,49 +2492,32 @@ class MaskingStep(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _StepEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[MaskingStep._Step.ValueType], _builtins.type):
+    class _StepEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[SumStep._Step.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
-        NONE: MaskingStep._Step.ValueType  # 0
-        ADVERTISE_KEYS: MaskingStep._Step.ValueType  # 1
-        """post MaskingKeys"""
-        SHARE_KEYS: MaskingStep._Step.ValueType  # 2
-        """post Shares: of the private mask key and of the seed, encrypted for each site"""
-        MASK: MaskingStep._Step.ValueType  # 3
-        """post nothing, submit a masked update"""
-        CHECK_CONSISTENCY: MaskingStep._Step.ValueType  # 4
-        """post a signature over the updates that will be added up"""
-        UNMASK: MaskingStep._Step.ValueType  # 5
-        """post Shares: of the seeds of sites with an update, and the mask keys of the others"""
+        NONE: SumStep._Step.ValueType  # 0
+        READY: SumStep._Step.ValueType  # 1
+        """post Readiness, once the trainer has submitted its update"""
+        KEYS: SumStep._Step.ValueType  # 2
+        """post SumKeys"""
+        SHARES: SumStep._Step.ValueType  # 3
+        """post Shares: of the member's seed, encrypted for each member"""
+        MASK: SumStep._Step.ValueType  # 4
+        """post nothing, and submit the masked update"""
+        REVEAL: SumStep._Step.ValueType  # 5
+        """post Shares: of all members' seeds"""
 
     class Step(_Step, metaclass=_StepEnumTypeWrapper): ...
-    NONE: MaskingStep.Step.ValueType  # 0
-    ADVERTISE_KEYS: MaskingStep.Step.ValueType  # 1
-    """post MaskingKeys"""
-    SHARE_KEYS: MaskingStep.Step.ValueType  # 2
-    """post Shares: of the private mask key and of the seed, encrypted for each site"""
-    MASK: MaskingStep.Step.ValueType  # 3
-    """post nothing, submit a masked update"""
-    CHECK_CONSISTENCY: MaskingStep.Step.ValueType  # 4
-    """post a signature over the updates that will be added up"""
-    UNMASK: MaskingStep.Step.ValueType  # 5
-    """post Shares: of the seeds of sites with an update, and the mask keys of the others"""
-
-    class _Encoding:
-        ValueType = _typing.NewType("ValueType", _builtins.int)
-        V: _TypeAlias = ValueType  # noqa: Y015
-
-    class _EncodingEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[MaskingStep._Encoding.ValueType], _builtins.type):
-        DESCRIPTOR: _descriptor.EnumDescriptor
-        FIXED: MaskingStep._Encoding.ValueType  # 0
-        """the only one of release 0.12: values are scaled by the weights' cap, and must fit"""
-        ADAPTIVE: MaskingStep._Encoding.ValueType  # 1
-        """the ranges follow the sum of the weights, and a site can ask for wider ones"""
-
-    class Encoding(_Encoding, metaclass=_EncodingEnumTypeWrapper): ...
-    FIXED: MaskingStep.Encoding.ValueType  # 0
-    """the only one of release 0.12: values are scaled by the weights' cap, and must fit"""
-    ADAPTIVE: MaskingStep.Encoding.ValueType  # 1
-    """the ranges follow the sum of the weights, and a site can ask for wider ones"""
+    NONE: SumStep.Step.ValueType  # 0
+    READY: SumStep.Step.ValueType  # 1
+    """post Readiness, once the trainer has submitted its update"""
+    KEYS: SumStep.Step.ValueType  # 2
+    """post SumKeys"""
+    SHARES: SumStep.Step.ValueType  # 3
+    """post Shares: of the member's seed, encrypted for each member"""
+    MASK: SumStep.Step.ValueType  # 4
+    """post nothing, and submit the masked update"""
+    REVEAL: SumStep.Step.ValueType  # 5
+    """post Shares: of all members' seeds"""
 
     @_typing.final
     class PostsEntry(_message.Message):
@@ -2623,55 +2539,106 @@ class MaskingStep(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-    ROUND_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     POSTS_FIELD_NUMBER: _builtins.int
-    EXPONENTS_FIELD_NUMBER: _builtins.int
-    ALIASES_FIELD_NUMBER: _builtins.int
-    REPEAT_FIELD_NUMBER: _builtins.int
-    ENCODING_FIELD_NUMBER: _builtins.int
-    COMPACTION_FIELD_NUMBER: _builtins.int
-    round: _builtins.int
-    step: Global___MaskingStep.Step.ValueType
-    repeat: _builtins.int
-    """how often this round's masking has begun again"""
-    encoding: Global___MaskingStep.Encoding.ValueType
-    """in MASK"""
+    TERMS_FIELD_NUMBER: _builtins.int
+    id: _builtins.bytes
+    """the same from KEYS to REVEAL, and different for each sum"""
+    step: Global___SumStep.Step.ValueType
     @_builtins.property
     def posts(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
-        """of the previous step by site; in CHECK_CONSISTENCY the digests of the updates"""
+        """in SHARES all keys; in MASK the share that each member has encrypted for this one"""
 
+    @_builtins.property
+    def terms(self) -> Global___RoundTerms:
+        """in READY and KEYS"""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.bytes = ...,
+        step: Global___SumStep.Step.ValueType = ...,
+        posts: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
+        terms: Global___RoundTerms | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "posts", b"posts", "step", b"step", "terms", b"terms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SumStep: _TypeAlias = SumStep  # noqa: Y015
+
+@_typing.final
+class RoundTerms(_message.Message):
+    """How a round's updates are summed. In READY the hub proposes an encoding, and in KEYS it names one that fits."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUND_FIELD_NUMBER: _builtins.int
+    MODEL_DIGEST_FIELD_NUMBER: _builtins.int
+    EXPONENTS_FIELD_NUMBER: _builtins.int
+    COMPACTION_FIELD_NUMBER: _builtins.int
+    MODEL_NORM_FIELD_NUMBER: _builtins.int
+    ROSTER_FIELD_NUMBER: _builtins.int
+    round: _builtins.int
+    model_digest: _builtins.bytes
+    model_norm: _builtins.float
+    """in READY: the L2 norm of the model's trained weights"""
     @_builtins.property
     def exponents(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """in MASK: the range of each tensor is 2 to this power"""
+        """the range of each tensor is 2 to this power"""
 
     @_builtins.property
-    def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """in MASK: the names of tied tensors that the hub does not read, and a site may omit"""
-
+    def compaction(self) -> Global___Compaction: ...
     @_builtins.property
-    def compaction(self) -> Global___Compaction:
-        """in MASK; only in the ADAPTIVE encoding, before any repeat, and without shared noise"""
+    def roster(self) -> Global___Roster:
+        """in KEYS"""
 
     def __init__(
         self,
         *,
         round: _builtins.int = ...,
-        step: Global___MaskingStep.Step.ValueType = ...,
-        posts: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
+        model_digest: _builtins.bytes = ...,
         exponents: _abc.Iterable[_builtins.int] | None = ...,
-        aliases: _abc.Iterable[_builtins.str] | None = ...,
-        repeat: _builtins.int = ...,
-        encoding: Global___MaskingStep.Encoding.ValueType = ...,
         compaction: Global___Compaction | None = ...,
+        model_norm: _builtins.float = ...,
+        roster: Global___Roster | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compaction", b"compaction"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compaction", b"compaction", "roster", b"roster"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "compaction", b"compaction", "encoding", b"encoding", "exponents", b"exponents", "posts", b"posts", "repeat", b"repeat", "round", b"round", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compaction", b"compaction", "exponents", b"exponents", "model_digest", b"model_digest", "model_norm", b"model_norm", "roster", b"roster", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___MaskingStep: _TypeAlias = MaskingStep  # noqa: Y015
+Global___RoundTerms: _TypeAlias = RoundTerms  # noqa: Y015
+
+@_typing.final
+class Roster(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    ABSTAINING_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def members(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def abstaining(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """members whose updates are absurdly long; they add zeros, and have no weight"""
+
+    def __init__(
+        self,
+        *,
+        members: _abc.Iterable[_builtins.str] | None = ...,
+        abstaining: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["abstaining", b"abstaining", "members", b"members"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Roster: _TypeAlias = Roster  # noqa: Y015
 
 @_typing.final
 class Compaction(_message.Message):
@@ -2730,77 +2697,169 @@ class Compaction(_message.Message):
 Global___Compaction: _TypeAlias = Compaction  # noqa: Y015
 
 @_typing.final
-class MaskingPost(_message.Message):
+class SumPost(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    ROUND_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
-    round: _builtins.int
-    step: Global___MaskingStep.Step.ValueType
+    READY_FIELD_NUMBER: _builtins.int
+    IS_OUT_FIELD_NUMBER: _builtins.int
+    id: _builtins.bytes
+    step: Global___SumStep.Step.ValueType
     data: _builtins.bytes
+    is_out: _builtins.bool
+    """the site cannot go on with this sum, for example because its gateway has restarted"""
+    @_builtins.property
+    def ready(self) -> Global___Readiness:
+        """in READY, instead of `data`"""
+
     def __init__(
         self,
         *,
-        round: _builtins.int = ...,
-        step: Global___MaskingStep.Step.ValueType = ...,
+        id: _builtins.bytes = ...,
+        step: Global___SumStep.Step.ValueType = ...,
         data: _builtins.bytes = ...,
+        ready: Global___Readiness | None = ...,
+        is_out: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ready", b"ready"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "round", b"round", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "id", b"id", "is_out", b"is_out", "ready", b"ready", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___MaskingPost: _TypeAlias = MaskingPost  # noqa: Y015
+Global___SumPost: _TypeAlias = SumPost  # noqa: Y015
 
 @_typing.final
-class MaskingKeys(_message.Message):
+class Readiness(_message.Message):
+    """What the hub receives about a site's update before it names the members."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
-    MASK_KEY_FIELD_NUMBER: _builtins.int
-    SHARING_KEY_FIELD_NUMBER: _builtins.int
-    SIGNING_KEY_FIELD_NUMBER: _builtins.int
+    @_typing.final
+    class MissingBitsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    LENGTH_FIELD_NUMBER: _builtins.int
+    EXCEEDS_MODEL_FIELD_NUMBER: _builtins.int
+    MISSING_BITS_FIELD_NUMBER: _builtins.int
+    NEEDS_FULL_ENCODING_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
+    EARLIER_FIELD_NUMBER: _builtins.int
+    HAS_CHANGED_FIELD_NUMBER: _builtins.int
+    length: _builtins.float
+    """The L2 norm of the trained weights' change, adjusted for the site's size, and rounded to a power of two. It and the
+    next three fields are absent with shared noise.
+    """
+    exceeds_model: _builtins.bool
+    """the rounded norm itself is above `model_norm`"""
+    needs_full_encoding: _builtins.bool
+    """the update does not fit the compaction, for whatever cause"""
+    has_changed: _builtins.bool
+    """the site has masked this round before, and cannot do so with the same weight again"""
+    @_builtins.property
+    def missing_bits(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """by tensor, the bits that its range lacks, in steps of four"""
+
+    @_builtins.property
+    def release(self) -> Global___Release: ...
+    @_builtins.property
+    def earlier(self) -> Global___Roster:
+        """of a sum with this update that the site has helped to open; only that one can be repeated"""
+
+    def __init__(
+        self,
+        *,
+        length: _builtins.float | None = ...,
+        exceeds_model: _builtins.bool = ...,
+        missing_bits: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        needs_full_encoding: _builtins.bool = ...,
+        release: Global___Release | None = ...,
+        earlier: Global___Roster | None = ...,
+        has_changed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_length", b"_length", "earlier", b"earlier", "length", b"length", "release", b"release"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_length", b"_length", "earlier", b"earlier", "exceeds_model", b"exceeds_model", "has_changed", b"has_changed", "length", b"length", "missing_bits", b"missing_bits", "needs_full_encoding", b"needs_full_encoding", "release", b"release"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__length: _TypeAlias = _typing.Literal["length"]  # noqa: Y015
+    _WhichOneofArgType__length: _TypeAlias = _typing.Literal["_length", b"_length"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__length) -> _WhichOneofReturnType__length | None: ...
+
+Global___Readiness: _TypeAlias = Readiness  # noqa: Y015
+
+@_typing.final
+class SumKeys(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    CLAIMS_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     SIGNATURE_FIELD_NUMBER: _builtins.int
-    ENCODING_FIELD_NUMBER: _builtins.int
-    HAS_NO_FINDINGS_FIELD_NUMBER: _builtins.int
-    CLAIMS_SIGNATURE_FIELD_NUMBER: _builtins.int
-    mask_key: _builtins.bytes
-    """X25519; two of them give the mask that a pair of sites shares"""
-    sharing_key: _builtins.bytes
-    """X25519; encrypts shares"""
-    signing_key: _builtins.bytes
-    """Ed25519; signs which updates are added up"""
+    key: _builtins.bytes
+    """X25519"""
+    claims: _builtins.bytes
+    """what the member states to the others; in a round, RoundClaims"""
     certificate: _builtins.bytes
     """the site's, PEM"""
     signature: _builtins.bytes
-    """by the certificate's key, over job, round and the other keys"""
-    encoding: Global___MaskingStep.Encoding.ValueType
-    """the newest that the gateway can write"""
-    has_no_findings: _builtins.bool
-    """the site asks for the sums of the weights, inside its encrypted shares"""
-    claims_signature: _builtins.bytes
-    """by `signing_key`, over the last two; gateways of 0.12 have none of the three"""
+    """by the certificate's key, over the sum's terms, `key` and `claims`"""
     def __init__(
         self,
         *,
-        mask_key: _builtins.bytes = ...,
-        sharing_key: _builtins.bytes = ...,
-        signing_key: _builtins.bytes = ...,
+        key: _builtins.bytes = ...,
+        claims: _builtins.bytes = ...,
         certificate: _builtins.bytes = ...,
         signature: _builtins.bytes = ...,
-        encoding: Global___MaskingStep.Encoding.ValueType = ...,
-        has_no_findings: _builtins.bool = ...,
-        claims_signature: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "claims_signature", b"claims_signature", "encoding", b"encoding", "has_no_findings", b"has_no_findings", "mask_key", b"mask_key", "sharing_key", b"sharing_key", "signature", b"signature", "signing_key", b"signing_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "claims", b"claims", "key", b"key", "signature", b"signature"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___MaskingKeys: _TypeAlias = MaskingKeys  # noqa: Y015
+Global___SumKeys: _TypeAlias = SumKeys  # noqa: Y015
+
+@_typing.final
+class RoundClaims(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HAS_NO_FINDINGS_FIELD_NUMBER: _builtins.int
+    LENGTH_FIELD_NUMBER: _builtins.int
+    has_no_findings: _builtins.bool
+    """the site asks for the sums of the weights, inside its encrypted shares"""
+    length: _builtins.float
+    """as in Readiness; only if a member is to abstain, which checks the reason by it"""
+    def __init__(
+        self,
+        *,
+        has_no_findings: _builtins.bool = ...,
+        length: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_no_findings", b"has_no_findings", "length", b"length"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RoundClaims: _TypeAlias = RoundClaims  # noqa: Y015
 
 @_typing.final
 class Shares(_message.Message):
@@ -2967,6 +3026,7 @@ class JobStatus(_message.Message):
     BEST_FIELD_NUMBER: _builtins.int
     BEST_SITES_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
+    OBSTACLE_FIELD_NUMBER: _builtins.int
     UPDATED_AT_FIELD_NUMBER: _builtins.int
     ROUND_OPENED_AT_FIELD_NUMBER: _builtins.int
     ENDED_EARLY_FIELD_NUMBER: _builtins.int
@@ -3025,6 +3085,10 @@ class JobStatus(_message.Message):
     @_builtins.property
     def failure(self) -> Global___Refusal: ...
     @_builtins.property
+    def obstacle(self) -> Global___Refusal:
+        """what the job waits for, if a person has to act"""
+
+    @_builtins.property
     def metrics(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
         """means over the cases of all sites, of the last completely evaluated model"""
 
@@ -3048,6 +3112,7 @@ class JobStatus(_message.Message):
         best: Global___ModelRef | None = ...,
         best_sites: Global___ModelSites | None = ...,
         failure: Global___Refusal | None = ...,
+        obstacle: Global___Refusal | None = ...,
         updated_at: _builtins.float = ...,
         round_opened_at: _builtins.float = ...,
         ended_early: _builtins.str = ...,
@@ -3062,9 +3127,9 @@ class JobStatus(_message.Message):
         rounds_left_seconds: _builtins.float = ...,
         scoring_left_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "latest", b"latest", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "latest", b"latest", "obstacle", b"obstacle", "scoring_left_seconds", b"scoring_left_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "_scoring_left_seconds", b"_scoring_left_seconds", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "best_sites", b"best_sites", "closed_rounds_seconds", b"closed_rounds_seconds", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "excused", b"excused", "failure", b"failure", "is_sample", b"is_sample", "latest", b"latest", "metrics", b"metrics", "obstacle", b"obstacle", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "round_seconds", b"round_seconds", "rounds", b"rounds", "rounds_left_seconds", b"rounds_left_seconds", "scoring_left_seconds", b"scoring_left_seconds", "sites", b"sites", "slowest_site", b"slowest_site", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__best_score: _TypeAlias = _typing.Literal["best_score"]  # noqa: Y015
     _WhichOneofArgType__best_score: _TypeAlias = _typing.Literal["_best_score", b"_best_score"]  # noqa: Y015
@@ -3348,7 +3413,7 @@ class SiteRound(_message.Message):
     def release(self) -> Global___Release: ...
     @_builtins.property
     def measure(self) -> Global___UpdateMeasure:
-        """absent with secure aggregation"""
+        """with secure aggregation, only of a refused update"""
 
     def __init__(
         self,

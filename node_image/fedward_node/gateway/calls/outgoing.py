@@ -20,7 +20,6 @@ from fedward_node.gateway.scores.patient_counts import count_facts
 from fedward_node.gateway.scores.single_cases import CaseChunks
 from fedward_node.gateway.scores.subgroups import ExactSubgroups
 from fedward_node.gateway.storage.cohorts import Cohorts
-from fedward_node.gateway.updates.weight_sums import Standing
 from fedward_protocol import rpc
 from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.datasets.patient_counts import CountsBySplit, count_messages, read_counts
@@ -68,9 +67,6 @@ class Outgoing:
     """Filters the messages of one trainer's session, so that the hub receives only what the job and the policy allow.
 
     The methods raise RefusedError for a message with invalid values.
-
-    Attributes:
-        standing: what the site brings to the sums of the weights in secure aggregation; None if it takes no part.
     """
 
     def __init__(
@@ -99,7 +95,6 @@ class Outgoing:
         self._round = 0  # which the hub has requested from the site
         self._progress_limit = _ProgressLimit()
         self._chunks = CaseChunks()
-        self.standing: Standing | None = None
 
     @property
     def has_many_cases(self) -> bool:
@@ -136,10 +131,8 @@ class Outgoing:
             hello.validation_cases = 0
         if self._allowance.states_small_test(self._plan) and self._cohorts.is_too_small(self._token, Split.TEST):
             hello.traits.append(Trait.TEST_TOO_SMALL)
-        if self._allowance.states_no_findings:
-            self.standing = Standing(received.training_cases, self._states_no_findings(received))
-            if self.standing.has_no_findings:
-                hello.traits.append(Trait.NO_FINDINGS)
+        if self._allowance.states_no_findings and self._states_no_findings(received):
+            hello.traits.append(Trait.NO_FINDINGS)
         counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
         cases = {name: getattr(hello, name) for name in counts}
         if hello.traits:

@@ -22,6 +22,7 @@ from pydantic import ValidationError
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.budgets.reservations import reserve_budget
+from fedward_node.gateway.calls.masked_rounds import MaskedRounds
 from fedward_node.gateway.calls.outgoing import Outgoing
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.bandwidth import Limiter, window_options
@@ -32,7 +33,6 @@ from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases
 from fedward_node.gateway.scores.subgroups import ExactSubgroups
 from fedward_node.gateway.storage.cohorts import Cohorts
-from fedward_node.gateway.updates.masking import Masking
 from fedward_protocol import job_token, rpc
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
@@ -305,7 +305,7 @@ class Session:
         self,
         token: JobToken,
         plans: Plans,
-        masking: Masking,
+        masking: MaskedRounds,
         audit: JobAudit,
         metrics: JobMetrics,
         deliver: Deliver | None = None,
@@ -320,6 +320,7 @@ class Session:
         self._deliver = deliver
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
+        self._steps: asyncio.Queue[pb.SumStep] = asyncio.Queue()
         self._sent_at = time.monotonic()
         self._is_preparing = False
         self.is_finished = False
@@ -364,10 +365,11 @@ class Session:
             call = stub.Attend()
             up = asyncio.create_task(self._relay_up(hello, outgoing, context, call))
             down = asyncio.create_task(self._relay_down(plan, outgoing, call, context))
+            summing = asyncio.create_task(self._answer_steps(plan, call))
             try:
-                await asyncio.wait({up, down}, return_when=asyncio.FIRST_COMPLETED)
-                if up.done():
-                    up.result()
+                done, _ = await asyncio.wait({up, down, summing}, return_when=asyncio.FIRST_COMPLETED)
+                for task in done - {down}:
+                    task.result()
                 await down
             except grpc.aio.AioRpcError:
                 if not self.is_finished:  # otherwise the error could overtake the trainer's `Finish`
@@ -379,7 +381,8 @@ class Session:
             finally:
                 up.cancel()
                 down.cancel()
-                await asyncio.gather(up, down, return_exceptions=True)
+                summing.cancel()
+                await asyncio.gather(up, down, summing, return_exceptions=True)
                 call.cancel()
 
     async def _read_hello(self, context: AttendContext) -> pb.Hello:
@@ -448,22 +451,17 @@ class Session:
                 # No budget is reserved for a preparing trainer, so it gets no work, even if the hub sends some.
                 if not self._is_preparing or message.WhichOneof("body") in ("welcome", "heartbeat", "abort"):
                     outgoing.follow(message)
-                    await self._pass_down(message, plan, outgoing, call, context)
+                    await self._pass_down(message, plan, context)
                 message = await call.read()
 
-    async def _pass_down(
-        self, message: pb.HubMessage, plan: Plan, outgoing: Outgoing, call: AttendCall, context: AttendContext
-    ) -> None:
+    async def _pass_down(self, message: pb.HubMessage, plan: Plan, context: AttendContext) -> None:
         """Pass a message of the hub to the trainer, unless the gateway handles it."""
         match message.WhichOneof("body"):
             case "welcome":
                 message.welcome.filtered = bool(self._token.required_filters)
                 message.welcome.takes_cases_chunks = True
-            case "masking":
-                post = await self._masking.answer(self._token, plan, message.masking, outgoing.standing)
-                if post.step == pb.MaskingStep.SHARE_KEYS:
-                    await self._audit_weight(post.round)
-                await self._send(pb.SiteMessage(masking=post), call)
+            case "sum":
+                self._steps.put_nowait(message.sum)
                 return
             case "finish":
                 self.is_finished = True
@@ -473,6 +471,19 @@ class Session:
                     return
         await context.write(message)
 
-    async def _audit_weight(self, round_number: int) -> None:
-        if receivers := self._masking.receivers_of_weight(self._token, round_number):
-            await self._audit.write("weight", self._token, round=round_number, summed_by=[*receivers])
+    async def _answer_steps(self, plan: Plan, call: AttendCall) -> None:
+        """Answer the hub's steps of secure aggregation. An answer can take until the training ends, or be overtaken."""
+        step = await self._steps.get()
+        # If the hub has ended the call, the other direction raises the reason.
+        with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
+            while True:
+                answering = asyncio.create_task(self._masking.answer(self._token, plan, step))
+                following = asyncio.create_task(self._steps.get())
+                try:
+                    await asyncio.wait({answering, following}, return_when=asyncio.FIRST_COMPLETED)
+                    if answering.done():
+                        await self._send(pb.SiteMessage(sum=answering.result()), call)
+                    step = await following
+                finally:
+                    answering.cancel()
+                    following.cancel()

@@ -20,6 +20,7 @@ from fedward_node.gateway.audit_log.audit import JobAudit, OperatorAudit
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.budgets.spending import show_spending
 from fedward_node.gateway.calls.delivery import Deliveries
+from fedward_node.gateway.calls.masked_rounds import MaskedRounds
 from fedward_node.gateway.calls.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
 from fedward_node.gateway.calls.submission import Submissions
 from fedward_node.gateway.integrity.policies import Policies
@@ -29,7 +30,6 @@ from fedward_node.gateway.scores.noisy_scores import NoisyReleases
 from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_node.gateway.storage.erasure import Retention
 from fedward_node.gateway.storage.model_store import ModelStore
-from fedward_node.gateway.updates.masking import Masking
 from fedward_node.gateway.updates.receiving import SubmitContext
 from fedward_protocol import logs, rpc
 from fedward_protocol.job_token import JobToken
@@ -103,7 +103,7 @@ class Gateway:
         self._retention = Retention(state, append)
         self._plans = Plans(state)
         self._aggregators = Aggregators(certificates.current)
-        self._masking = Masking(state / "masking", certificates.current)
+        self._masking = MaskedRounds(state / "masking", certificates.current, self._audit)
         self._submissions = Submissions(state, self._masking, self._audit, metrics, self._cohorts)
         self._noisy = NoisyReleases(state, metrics)
         self._policies = Policies(state)
@@ -152,7 +152,6 @@ class Gateway:
         """
         jobs = self._plans.sweep(now)
         uids = {job.uid for job in jobs}
-        # The masks go first, because only a stored update shows that its mask has been used.
         self._masking.sweep(uids)
         self._submissions.sweep(uids)
         self._metrics.sweep(jobs)

@@ -1,7 +1,8 @@
 """Send trainers' updates from the gateway to the hub.
 
 An update is first filtered. Then its privacy loss is recorded in the ledger, it is recorded in the audit log, and only
-then is it sent. Without filters and secure aggregation, it is forwarded while it arrives from the trainer.
+then is it sent. Without filters and secure aggregation, it is forwarded while it arrives from the trainer. With
+secure aggregation it waits until the hub has named the members of its sum, and is masked while it is sent.
 """
 
 from __future__ import annotations
@@ -12,19 +13,20 @@ import json
 import logging
 import math
 import tempfile
-from collections.abc import AsyncGenerator, Callable, Collection
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from shutil import rmtree
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, cast
 
 import grpc
-from pydantic import TypeAdapter
+from pydantic import JsonValue, TypeAdapter
 
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.budgets.ledger import Ledger
+from fedward_node.gateway.calls.masked_rounds import HeldUpdate, MaskedRounds, masked_chunks
 from fedward_node.gateway.calls.relay import check_sender, check_training_size
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.bandwidth import Limiter
@@ -36,12 +38,13 @@ from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases, take_cases
 from fedward_node.gateway.scores.single_cases import CaseChunks
 from fedward_node.gateway.storage.cohorts import Cohorts
-from fedward_node.gateway.updates.filters import Release, filter_update
+from fedward_node.gateway.updates.filters import Release, filter_update, open_submitted, shared_part
 from fedward_node.gateway.updates.keys import derive_key, load_key
-from fedward_node.gateway.updates.masking import MaskedUpdate, Masking
+from fedward_node.gateway.updates.masking import Sum
+from fedward_node.gateway.updates.offers import Offer, Training
 from fedward_node.gateway.updates.receiving import IncomingUpdate, SubmitContext
 from fedward_node.sending import file_chunks, send_update, submitter
-from fedward_protocol.encodings.updates import largest_update_nbytes
+from fedward_protocol.encodings.updates import largest_update_nbytes, open_update
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Encoding, Filter, Plan
@@ -50,7 +53,6 @@ from fedward_protocol.privacy.composition import round_cost
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.splits import Split
 from fedward_protocol.tensors import (
-    BlockSource,
     Compression,
     Layout,
     chunk_data,
@@ -64,6 +66,7 @@ if TYPE_CHECKING:
 
 
 _RELEASE = TypeAdapter(Release)
+_SUM_IS_OVER = (Reason.ROUND_CLOSED, Reason.WRONG_ROUND, Reason.WRONG_MODEL)
 _log = logging.getLogger(__name__)
 
 
@@ -105,14 +108,14 @@ class Submissions:
 
     Args:
         state: the gateway's folder.
-        masking: masks the updates of jobs with secure aggregation.
+        masking: holds the updates of jobs with secure aggregation.
         audit: the audit log.
         metrics: the gateway's metrics.
         cohorts: the source of each job's numbers of patients.
     """
 
     def __init__(
-        self, state: Path, masking: Masking, audit: JobAudit, metrics: Metrics, cohorts: Cohorts | None = None
+        self, state: Path, masking: MaskedRounds, audit: JobAudit, metrics: Metrics, cohorts: Cohorts | None = None
     ) -> None:
         self._cohorts = cohorts or Cohorts(state, audit)
         self._folder = state / "releases"
@@ -214,7 +217,7 @@ class Submissions:
         header = submission.header
         await self._layout(header, submission.plan, submission.channel)  # refuses an update that is too large
         chunks = partial(self._relayed_update(header).relay, submission.context)
-        return await self._send(submission, Release(header.digest.hex(), header.nbytes), chunks)
+        return await self._send_plain(submission, Release(header.digest.hex(), header.nbytes), chunks)
 
     async def _submit_filtered(self, submission: _Submission) -> pb.UpdateReply:
         description = self._description(submission, self._release_key(submission).hex()[:32])
@@ -222,24 +225,83 @@ class Submissions:
         return await self._submit_once(submission, description)
 
     async def _submit_masked(self, submission: _Submission) -> pb.UpdateReply:
-        # Two updates under the same masks would reveal their difference. Each set of masks therefore has one
-        # description, whatever the trainer submits later.
+        """Offer an update, and mask it for each sum that the hub begins, until the trainer ends the call."""
+        token = submission.token
         header = submission.header
-        if repeat := self._masking.repeat(submission.token, header.round):
-            header.masking.repeat = repeat
-        return await self._submit_once(submission, self._masked_description(submission, repeat))
+        identity = (header.round, header.model_digest, header.digest, header.samples, submission.filters)
+        held = self._masking.find(token)
+        if held is None or held.identity != identity:
+            held = await self._hold(submission, identity)
+        async with aclosing(self._masking.requested_sums(token, held)) as sums:
+            while True:
+                reply = await self._send_masked(submission, held, await anext(sums))
+                if reply.refusal.reason == Reason.ALREADY_SUBMITTED:
+                    raise RefusedError(Reason.WRONG_OFFSET, "the hub still has the update of a void sum")
+                if reply.HasField("refusal") and reply.refusal.reason not in _SUM_IS_OVER:
+                    return reply
 
-    def _masked_description(self, submission: _Submission, repeat: int) -> Path:
-        return self._description(submission, f"masked-{repeat}" if repeat else "masked")
+    async def _hold(self, submission: _Submission, identity: tuple[object, ...]) -> HeldUpdate:
+        """Receive, filter and measure an update. It is charged at once, because its length leaves before any sum."""
+        token = submission.token
+        plan = submission.plan
+        header = submission.header
+        layout = await self._layout(header, plan, submission.channel)
+        if shared_noise.settings_of(plan):
+            await self._check_first_version(token, header)
+        shares_weight = Allowance.of_token(token, plan).states_no_findings
+        training = Training(
+            samples=header.samples,
+            steps=header.report.steps,
+            patients=self._cohorts.patients(token, Split.TRAINING),
+            is_private=submission.loss[0] > 0,
+            shares_weight=shares_weight,
+            has_no_findings=shares_weight and self._quota.states_no_findings(token, is_claimed=False),
+        )
+        raw = await self._store(header, self._description(submission, "masked"), submission.context)
+        # Continues if the trainer disconnects, so that the file is deleted.
+        release, offer = await asyncio.shield(self._measure(submission, raw, layout, training))
+        facts = await self._charge(submission, release)
+        return self._masking.hold(token, identity, offer, _release_message(release, facts), facts)
 
-    def _with_first_charge(self, submission: _Submission, release: Release) -> Release:
-        """Link a masked update to an earlier masking of the same noisy values, which the ledger charges only once."""
-        noise_id = derive_key(self._release_key(submission), "noise id").hex()
-        for repeat in range(submission.header.masking.repeat):
-            earlier = _read_release(self._masked_description(submission, repeat))
-            if earlier is not None and earlier.noise_id == noise_id:
-                return replace(release, noise_id=noise_id, charged_as=earlier.digest)
-        return replace(release, noise_id=noise_id)
+    async def _measure(
+        self, submission: _Submission, raw: Path, layout: Layout, training: Training
+    ) -> tuple[Release, Offer]:
+        """Filter and measure the update in the file `raw`. Its deleted files last while they are mapped."""
+        header = submission.header
+        settings = submission.plan.model
+        filtered = raw.with_suffix(".draft")
+
+        def run() -> tuple[Release, Offer]:
+            try:
+                if submission.filters:
+                    key = self._release_key(submission)
+                    release = filter_update(raw, layout, submission.filters, "fp32", filtered, key, settings)
+                    self._metrics.filter_seconds.observe(release.seconds)
+                    update = open_update(filtered, layout, "fp32")
+                else:
+                    release = Release(header.digest.hex(), header.nbytes, nbytes_in=layout.encoded("fp32").nbytes)
+                    update = shared_part(open_submitted(raw, layout, "fp32"), layout, settings)
+                digest = bytes.fromhex(release.digest)
+                return release, Offer.measure(submission.plan, header, layout, update, digest, training)
+            finally:
+                raw.unlink(missing_ok=True)
+                filtered.unlink(missing_ok=True)
+
+        async with self._filtering:
+            return await asyncio.to_thread(run)
+
+    async def _send_masked(self, submission: _Submission, held: HeldUpdate, joined: Sum) -> pb.UpdateReply:
+        header = pb.UpdateHeader()
+        header.CopyFrom(submission.header)
+        header.release.CopyFrom(held.release)
+        header.digest = joined.id
+        header.nbytes = joined.vector.nbytes
+        facts: dict[str, JsonValue] = {**held.facts, "masked_with": {**joined.member.fingerprints}}
+        if joined.record.abstaining:
+            facts["abstaining"] = [*joined.record.abstaining]
+        await self._record(submission, header, facts)
+        _hide_number_of_cases(header)
+        return await self._send(submission, header, facts, partial(masked_chunks, partial(held.masking.masked, joined)))
 
     async def _submit_once(self, submission: _Submission, description: Path) -> pb.UpdateReply:
         """Filter an update and send it to the hub, reusing the results of an earlier try.
@@ -254,27 +316,19 @@ class Submissions:
         if release is None:
             release = await self._make_release(submission, description)
         file = _update_file(description, release)
-        reply = await self._send(submission, release, partial(file_chunks, file))
+        reply = await self._send_plain(submission, release, partial(file_chunks, file))
         if reply.WhichOneof("body") == "receipt":
             write_file(receipt, reply.receipt.SerializeToString())
             file.unlink(missing_ok=True)
         return reply
 
     async def _make_release(self, submission: _Submission, description: Path) -> Release:
-        """Receive the trainer's update, and store it filtered and, with secure aggregation, masked."""
-        token = submission.token
-        plan = submission.plan
+        """Receive the trainer's update, and store it filtered."""
         header = submission.header
-        layout = await self._layout(header, plan, submission.channel)
-        if shared_noise.settings_of(plan):
-            await self._check_first_version(token, header)
-        mask = None
-        if plan.aggregation.is_secure:
-            await self._masking.wait(token, header.round)
-            mask = partial(self._masking.mask, token, plan, header)
+        layout = await self._layout(header, submission.plan, submission.channel)
         raw = await self._store(header, description, submission.context)
         # Continues if the trainer disconnects; it will submit the same update again.
-        return await asyncio.shield(self._filter(submission, raw, layout, description, mask))
+        return await asyncio.shield(self._filter(submission, raw, layout, description))
 
     async def _check_first_version(self, token: JobToken, header: pb.UpdateHeader) -> None:
         """Refuse a second, different update for the same round, in a job whose sites each add a share of the noise.
@@ -287,40 +341,45 @@ class Submissions:
             detail += "start a new job, and give trainers a stateVolume"
             raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
 
-    async def _send(
+    async def _send_plain(
         self, submission: _Submission, release: Release, chunks: Callable[[Compression, int], AsyncGenerator[bytes]]
     ) -> pb.UpdateReply:
         """Record an update in the ledger and the audit log, send it to the hub, and return the hub's reply."""
-        token = submission.token
-        plan = submission.plan
-        header = submission.header
         # Both records come first, so that nothing leaves if either fails.
-        await self._charge_and_record(submission, release)
+        facts = await self._charge(submission, release) | {"masked_with": None}
+        header = submission.header
+        header.release.CopyFrom(_release_message(release, facts))
+        header.digest = bytes.fromhex(release.digest)
+        header.nbytes = release.nbytes
+        await self._record(submission, header, facts)
+        return await self._send(submission, header, facts, partial(chunks, submission.plan.transport.compression))
 
+    async def _send(
+        self,
+        submission: _Submission,
+        header: pb.UpdateHeader,
+        facts: Mapping[str, JsonValue],
+        chunks: Callable[[int], AsyncGenerator[bytes]],
+    ) -> pb.UpdateReply:
+        """Send an update that has been charged and recorded with these `facts`, and return the hub's reply."""
+        token = submission.token
         metrics = self._metrics.of(token.job)
         metrics.released.inc()
-        metrics.most_metrics = plan.evaluation.most_metrics  # after a restart, an update may precede the hello
+        # After a restart, an update may precede the hello.
+        metrics.most_metrics = submission.plan.evaluation.most_metrics
         metrics.show_evaluation(header.report.metrics)
-        if plan.aggregation.is_secure:
-            _hide_number_of_cases(header, release)
-
-        def paced(offset: int) -> AsyncGenerator[bytes]:
-            return self._uploads.paced(token, chunks(plan.transport.compression, offset))
 
         call = submitter(submission.channel)()
         try:
-            return await send_update(call, header, paced, metrics.up.inc)
+            return await send_update(call, header, lambda at: self._uploads.paced(token, chunks(at)), metrics.up.inc)
         except RefusedError as refused:  # the update does not match its header; a part may have left
-            await self._audit.write("failure", token, round=header.round, digest=release.digest, reason=refused.reason)
+            await self._audit.write("failure", token, round=header.round, digest=facts["digest"], reason=refused.reason)
             raise
         finally:
             call.cancel()
 
-    async def _charge_and_record(self, submission: _Submission, release: Release) -> None:
-        """Record an update's privacy loss in the ledger, and write its audit record.
-
-        The submission's header is also changed to describe the filtered update, `release`, instead of the trainer's.
-        """
+    async def _charge(self, submission: _Submission, release: Release) -> dict[str, JsonValue]:
+        """Record an update's privacy loss in the ledger, and return the audit log's facts about the update's cost."""
         token = submission.token
         plan = submission.plan
         header = submission.header
@@ -330,7 +389,7 @@ class Submissions:
             token,
             header.round,
             digest=header.digest.hex(),
-            released=release.charged_as or release.digest,
+            released=release.digest,
             cost=release.cost,
             loss=submission.loss,
             round_cost=gaussian,
@@ -340,31 +399,36 @@ class Submissions:
         if reported:  # read together, because another job may have been charged meanwhile
             reported, reported_delta = await asyncio.to_thread(self._ledger.patient_loss, token)
 
-        header.release.CopyFrom(
-            pb.Release(
-                filters=release.filters,
-                epsilon=release.epsilon,
-                delta=release.delta,
-                spent_epsilon=spent or 0.0,
-                meaningful=release.meaningful,
-                nbytes_in=release.nbytes_in or header.nbytes,
-                filter_seconds=release.seconds,
-            )
-        )
-        header.digest = bytes.fromhex(release.digest)
-        header.nbytes = release.nbytes
-
-        report = header.report
         trainer_epsilon, trainer_delta = submission.loss
+        return {
+            "round": header.round,
+            "digest": release.digest,
+            "nbytes_in": release.nbytes_in or header.nbytes,
+            "model": header.model_digest.hex(),
+            "filters": list(release.filters),
+            # Null without a guarantee; an ε of 0 would be the strongest one.
+            "epsilon": release.epsilon or None,
+            "delta": release.delta or None,
+            "spent_epsilon": spent or None,
+            "meaningful": release.meaningful,
+            "reported_epsilon": trainer_epsilon or None,
+            "reported_delta": trainer_delta or None,
+            "reported_spent_epsilon": reported or None,
+            "reported_spent_delta": reported_delta,
+            "mu_squared": gaussian,
+            **_noise_facts(plan),
+        }
+
+    async def _record(self, submission: _Submission, header: pb.UpdateHeader, facts: Mapping[str, JsonValue]) -> None:
+        """Write the audit record of an update that is about to leave with this header."""
+        plan = submission.plan
+        report = header.report
         is_sample = bool(report.metrics) and plan.compares_on_samples
         await self._audit.write(
             "update",
-            token,
-            round=header.round,
-            digest=release.digest,
+            submission.token,
+            **facts,
             nbytes=header.nbytes,
-            nbytes_in=header.release.nbytes_in,
-            model=header.model_digest.hex(),
             samples=header.samples,
             steps=report.steps,
             loss=report.train_loss if math.isfinite(report.train_loss) else None,
@@ -372,25 +436,11 @@ class Submissions:
             metrics=evaluations.metric_facts(report.metrics),
             **evaluations.summary_facts(report, plan),
             **({"sample": True} if is_sample else {}),
-            filters=list(release.filters),
-            # Null without a guarantee; an ε of 0 would be the strongest one.
-            epsilon=release.epsilon or None,
-            delta=release.delta or None,
-            spent_epsilon=spent or None,
-            meaningful=release.meaningful,
-            reported_epsilon=trainer_epsilon or None,
-            reported_delta=trainer_delta or None,
-            reported_spent_epsilon=reported or None,
-            reported_spent_delta=reported_delta,
-            mu_squared=gaussian,
-            masked_with=self._masking.peers(token, header.round) if plan.aggregation.is_secure else None,
-            **_masking_facts(release),
-            **_noise_facts(plan),
         )
-        _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": release.filters})
+        _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": facts["filters"]})
 
     def forget(self, job: str) -> None:
-        """Delete a job's stored filtered updates, and its secure-aggregation masks, which must not be used again."""
+        """Delete a job's filtered updates."""
         self._masking.forget(job)
         rmtree(self._job_folder(job), ignore_errors=True)
 
@@ -429,8 +479,10 @@ class Submissions:
         token = submission.token
         header = submission.header
         settings = json.dumps([rule.model_dump(mode="json") for rule in submission.filters], sort_keys=True)
+        # A sum that is repeated in a new attempt must not differ by one site's noise.
+        attempt = 0 if submission.plan.aggregation.is_secure else token.attempt
         return derive_key(
-            self._key, token.job.uid, token.attempt, header.round, header.digest.hex(), settings, submission.encoding
+            self._key, token.job.uid, attempt, header.round, header.digest.hex(), settings, submission.encoding
         )
 
     async def _layout(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> Layout:
@@ -465,14 +517,7 @@ class Submissions:
                 raise
         return Path(file.name)
 
-    async def _filter(
-        self,
-        submission: _Submission,
-        raw: Path,
-        layout: Layout,
-        description: Path,
-        mask: Callable[[BlockSource, Layout], MaskedUpdate] | None,
-    ) -> Release:
+    async def _filter(self, submission: _Submission, raw: Path, layout: Layout, description: Path) -> Release:
         """Filter the update in the file `raw`, store the result, and delete `raw`."""
         key = self._release_key(submission)
 
@@ -481,16 +526,9 @@ class Submissions:
             try:
                 if found := _find_stored(description):  # made for an earlier call of the same trainer
                     return found
-                # Read before masking: the next round deletes the masks first, and this description later.
-                before = _read_release(description) if mask else None
                 release = filter_update(
-                    raw, layout, submission.filters, submission.encoding, draft, key, mask, submission.plan.model
+                    raw, layout, submission.filters, submission.encoding, draft, key, submission.plan.model
                 )
-                if mask:
-                    release = self._with_first_charge(submission, release)
-                if before and _masked_parts(before) != _masked_parts(release):
-                    detail = "the masked update is damaged, and the trainer has another one now"
-                    raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
                 draft.replace(_update_file(description, release))
                 write_file(description, _RELEASE.dump_json(release))
                 self._metrics.filter_seconds.observe(release.seconds)
@@ -544,31 +582,21 @@ def _noise_facts(plan: Plan) -> dict[str, float]:
     return {"colluding_sites": shared.colluding_sites, "job_epsilon_alone": shared_noise.epsilon_alone(plan)}
 
 
-def _masking_facts(release: Release) -> dict[str, Any]:
-    """Return the audit fields for what leaves with a masked update besides its values."""
-    report = release.masking
-    if report is None:
-        return {}
-    facts = {
-        "rounded_norm": report.norm,
-        "missing_bits": report.missing_bits,
-        "needs_full_encoding": report.needs_full_encoding,
-        "repeat": report.repeat,
-        "charged_as": release.charged_as,
-    }
-    return {name: value for name, value in facts.items() if value}
+def _release_message(release: Release, facts: Mapping[str, JsonValue]) -> pb.Release:
+    """Describe an update's filters for the hub, with the totals in the `facts` of its charge."""
+    return pb.Release(
+        filters=release.filters,
+        epsilon=release.epsilon,
+        delta=release.delta,
+        spent_epsilon=cast("float", facts["spent_epsilon"] or 0.0),
+        meaningful=release.meaningful,
+        nbytes_in=cast("int", facts["nbytes_in"]),
+        filter_seconds=release.seconds,
+    )
 
 
-def _masked_parts(release: Release) -> tuple[object, ...]:
-    return release.digest, release.masked_samples, release.masking
-
-
-def _hide_number_of_cases(header: pb.UpdateHeader, release: Release) -> None:
-    """Replace a site's number of cases by its masked value, and remove what would reveal the number."""
-    header.masked_samples = release.masked_samples
-    header.masked_weight = release.masked_weight
-    if release.masking is not None:
-        header.masking.CopyFrom(release.masking.message())
+def _hide_number_of_cases(header: pb.UpdateHeader) -> None:
+    """Remove from a masked update's header what would reveal the site's number of cases."""
     header.samples = 0
     header.report.steps = 0
     # The exact mean would reveal its denominator, the number of steps.

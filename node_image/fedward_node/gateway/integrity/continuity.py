@@ -131,7 +131,7 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
     missing: list[SentUpdate | SentScores] = []
     for record in records:
         facts = record["facts"]
-        if record["event"] == "update":
+        if record["event"] in ("ready", "update"):
             file = (facts["job_uid"], facts["attempt"], facts["round"], facts.get("charged_as", facts["digest"]))
             identity = identify_update(facts)
             # With `charged_as`, the noisy values of an earlier record were masked again.
@@ -154,8 +154,8 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
 def identify_update(facts: Mapping[str, Any]) -> str:
     """Return what two audit records of a job's round have in common only if the same update was sent again."""
     digest: str = facts["digest"]
-    if "needs_full_encoding" in facts or "missing_bits" in facts:
-        # All updates that did not fit their masking have the same empty file.
+    if "masked_with" in facts and ("needs_full_encoding" in facts or "missing_bits" in facts):
+        # In 0.13, all updates that did not fit their masking had the same empty file.
         return f"{digest}-{facts['attempt']}-{facts.get('repeat', 0)}"
     return digest
 

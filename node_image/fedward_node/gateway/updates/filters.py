@@ -22,10 +22,9 @@ import numpy as np
 
 from fedward_node.gateway.budgets.accounting import Cost, gaussian_cost
 from fedward_node.gateway.updates.keys import derive_key
-from fedward_node.gateway.updates.masking import MaskedUpdate, MaskingReport
 from fedward_node.noise import Random, Reals
 from fedward_protocol.encodings import migrations
-from fedward_protocol.encodings.packed import is_packed, write_packed
+from fedward_protocol.encodings.packed import is_packed
 from fedward_protocol.encodings.updates import (
     Without,
     check_finite,
@@ -273,12 +272,7 @@ class Release:
         delta: the δ at which `epsilon` holds.
         meaningful: whether the update has differential privacy with an ε that is small enough to protect anyone.
         seconds: how long filtering took.
-        masked_samples: the masked number of training cases, with secure aggregation.
         nbytes_in: length of a whole update in fp32. That of the trainer's file would reveal how many values changed.
-        masked_weight: the masked weight, with secure aggregation and an exponent on the weights.
-        masking: replaces both masked numbers in the adaptive encoding of secure aggregation.
-        noise_id: is equal for two masked files if the same update has passed the same filters with the same noise.
-        charged_as: the digest of the round's first file with this `noise_id`, if that is another one.
     """
 
     digest: str
@@ -289,15 +283,10 @@ class Release:
     delta: float = 0.0
     meaningful: bool = False
     seconds: float = 0.0
-    masked_samples: int = 0
     nbytes_in: int = 0
-    masked_weight: int = 0
-    masking: MaskingReport | None = None
-    noise_id: str = ""
-    charged_as: str = ""
 
 
-_OWN_REASONS = (Reason.FILTER_FAILED, Reason.STORAGE_FULL, Reason.ROUND_CLOSED)
+_OWN_REASONS = (Reason.FILTER_FAILED, Reason.STORAGE_FULL)
 """The reasons that `filter_update` passes on unchanged. All other errors become FILTER_FAILED."""
 
 
@@ -308,7 +297,6 @@ def filter_update(
     encoding: Encoding,
     out: Path,
     key: bytes,
-    mask: Callable[[BlockSource, Layout], MaskedUpdate] | None = None,
     settings: Model | None = None,
 ) -> Release:
     """Filter the update in the file `raw` and write it to `out`, which does not exist after any failure.
@@ -320,12 +308,10 @@ def filter_update(
         encoding: the encoding in which `out` is written.
         out: the file to write.
         key: the key from which noise is drawn; never used for another update or other filters.
-        mask: masks the filtered update for secure aggregation.
         settings: the plan's model settings, which name the tensors that are not shared.
 
     Raises:
-        RefusedError: FILTER_FAILED, whatever went wrong; STORAGE_FULL; ROUND_CLOSED, there are no masks any more;
-            NOT_FINITE, a faulty update was to be masked.
+        RefusedError: FILTER_FAILED, whatever went wrong; STORAGE_FULL.
     """
     started = time.monotonic()
     guarantees = []
@@ -333,26 +319,16 @@ def filter_update(
     try:
         # Parameters beyond arithmetic raise, instead of becoming infinities that a later clip would hide.
         with np.errstate(over="raise", invalid="raise", divide="raise"), refusing_when_full():
-            source = open_update(raw, model, encoding)
-            _refuse_covariance(source, model)
+            source = open_submitted(raw, model, encoding)
             if filters:
                 source = update = Update(source, model, out.parent, frozen_tensors(model, settings))
                 guarantees = _apply_filters(filters, update, key)
-            unshared = unshared_tensors(model, settings)
-            # The tensors that FedBN adds are still masked, because gateways of the last release mask them too.
-            source = Without(source, unshared | added_local_tensors(model, settings))
+            source = shared_part(source, model, settings)
             # Only fp16 and fp32 can also be written as a safetensors file.
             packs = is_packed(raw) or encoding in migrations.ENCODINGS
-            masked = mask(source, model) if mask else None
-            if masked is not None:
-                source = Without(masked, unshared | masked.omitted)
             with out.open("wb") as file:
-                if masked is not None and masked.numbers.compaction:
-                    written = write_packed(file, source, model, encoding, masked.numbers.compaction.narrow)
-                else:
-                    written = write_update(file, source, model, encoding, packs=packs)
-            if masked is None:
-                check_finite(open_update(out, model, encoding), model)  # noise may overflow fp16
+                written = write_update(file, source, model, encoding, packs=packs)
+            check_finite(open_update(out, model, encoding), model)  # noise may overflow fp16
         # Only the last filter's output leaves. Filters after a private one cannot weaken it, and those before it cannot
         # either, since it hides which of any two updates came in: the strongest guarantee holds for the whole chain.
         best = min(guarantees, key=lambda guarantee: guarantee.epsilon, default=None)
@@ -365,9 +341,6 @@ def filter_update(
             delta=best.delta if best and best.cost.gaussian else 0.0,
             meaningful=best is not None and Loss(best.epsilon, best.delta).is_meaningful,
             seconds=time.monotonic() - started,
-            masked_samples=masked.samples if masked else 0,
-            masked_weight=masked.weight if masked else 0,
-            masking=masked.report if masked else None,
             nbytes_in=model.encoded("fp32").nbytes,
         )
     except BaseException as error:
@@ -376,16 +349,21 @@ def filter_update(
             raise
         if isinstance(error, RefusedError) and error.reason in _OWN_REASONS:
             raise
-        if isinstance(error, RefusedError) and error.reason is Reason.NOT_FINITE and mask:
-            raise  # as the aggregator would, if it could see the update
         detail = str(error) if isinstance(error, RefusedError) else f"{type(error).__name__}: {error}"
         raise RefusedError(Reason.FILTER_FAILED, detail) from error
 
 
-def _refuse_covariance(update: BlockSource, model: Layout) -> None:
-    """Refuse an update that fills a scan profile with room for a covariance, which would show who has trained."""
+def shared_part(update: BlockSource, model: Layout, settings: Model) -> BlockSource:
+    """Return an update with zeros for the tensors that stay at the site."""
+    return Without(update, unshared_tensors(model, settings) | added_local_tensors(model, settings))
+
+
+def open_submitted(raw: Path, model: Layout, encoding: Encoding) -> BlockSource:
+    """Open a trainer's update. Refuse one that could hold a covariance, which would show who has trained."""
+    update = open_update(raw, model, encoding)
     if model.has_room_for_covariance and update.read(SCAN_PROFILE, 0, COVARIANCE_PROFILE_LENGTH).any():
         raise RefusedError(Reason.FILTER_FAILED, f"the update changes {SCAN_PROFILE}, which could hold a covariance")
+    return update
 
 
 def _apply_filters(filters: Sequence[Filter], update: Update, key: bytes) -> list[Guarantee]:
