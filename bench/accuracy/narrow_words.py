@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from statistics import fmean, stdev
-from typing import Any
+from typing import Any, cast
 
 import numpy as np
 import torch
@@ -29,17 +29,19 @@ from fedward.models import tied_parameters
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.cache import Cache
-from fedward_node.gateway.updates.masking import MaskedUpdate
 from fedward_protocol import secure_aggregation as secagg
 from fedward_protocol.encodings.packed import PackedFile, write_packed
 from fedward_protocol.encodings.patches import apply_patches, write_patch
 from fedward_protocol.plan import Plan
+from fedward_protocol.secure_sum.masks import Mask, Words, derive
+from fedward_protocol.secure_sum.total import Total
 from fedward_protocol.tensors import Layout, TensorFile, Values, read_tensors, write_tensors
-from fedward_protocol.tied_tensors import header_with_aliases, unsent_aliases
+from fedward_protocol.tied_tensors import header_with_aliases
 from fedward_server import events
 from fedward_server.aggregation import Update
-from fedward_server.compaction import changes_after, tries_compaction
-from fedward_server.state import Masking
+from fedward_server.compaction import changes_after
+from fedward_server.state import JobState
+from fedward_server.unmasking import propose_encoding
 
 _TRAININGS = "heart:thirty:AdamW,heart:three:Muon"
 _JOB = {
@@ -84,7 +86,7 @@ def _rows_of(training: str, masked: Sequence[dict[str, Any]], plain: Sequence[di
         errors = [error for result in results for error in result["errors"][1:]]
         yield Row(f"  {title}: median error of a later round's mean", 100 * float(np.median(errors)), "%")
     rounds = sum(len(result["errors"]) for result in masked)
-    yield Row(f"  repeated maskings in {rounds} rounds", sum(len(result["repeated"]) for result in masked))
+    yield Row(f"  sent in full, of {rounds} rounds", sum(len(result["misfits"]) for result in masked))
 
 
 def _deviation(values: Sequence[float]) -> float:
@@ -99,8 +101,8 @@ def _result(study: Study, out: Path, deal: str, optimizer: str, seed: int, *, is
         plan = study.plan(DEALS[deal], _JOB | settings | {"aggregation.secure": is_masked})
         job = _Job()
         dice = fmean(study.train_and_score(plan, deal, job.federate))
-        path.write_text(json.dumps({"dice": dice, "errors": job.errors, "repeated": job.repeated}))
-        print(f"{path.stem}: {dice:.4f}, repeated rounds {job.repeated}", file=sys.stderr, flush=True)
+        path.write_text(json.dumps({"dice": dice, "errors": job.errors, "misfits": job.misfits}))
+        print(f"{path.stem}: {dice:.4f}, rounds sent in full {job.misfits}", file=sys.stderr, flush=True)
     return json.loads(path.read_text())
 
 
@@ -112,17 +114,26 @@ class _Tensors:
         return self.flat[name][start:stop]
 
 
+@dataclass(frozen=True)
+class _PlainTotal:
+    vectors: Sequence[bytes]
+
+    def read(self, offset: int, count: int, dtype: np.dtype[np.unsignedinteger]) -> Words:
+        total: Words = np.sum([np.frombuffer(each, dtype, count, offset) for each in self.vectors], axis=0, dtype=dtype)
+        return total
+
+
 @dataclass
 class _Job:
     """A job whose uploads and downloads are rounded as the plan says.
 
     Attributes:
         errors: For each round, the L2 norm of the mean's rounding error, relative to that of the exact mean.
-        repeated: The rounds in which an update did not fit the compaction.
+        misfits: The rounds in which an update did not fit the compaction.
     """
 
     errors: list[float] = field(default_factory=list)
-    repeated: list[int] = field(default_factory=list)
+    misfits: list[int] = field(default_factory=list)
     changes: events.Changes | None = None
     total_weight: float = 0.0
 
@@ -156,30 +167,22 @@ class _Job:
 
     def _masked_mean(self, plan: Plan, number: int, model: TensorFile, updates: Sequence[Update]) -> dict[str, Values]:
         layout = model.layout
-        is_tried = tries_compaction(plan, number, self.repeated)
-        masking = Masking(0, last_total_weight=self.total_weight, changes=self.changes, tries_compaction=is_tried)
-        ranges = masking.exponents(model, plan)
-        encoding = partial(secagg.FixedPoint, plan, layout.encoded("fp32"), ranges, is_adaptive=True)
-        numbers = encoding(compaction=masking.compaction(layout, plan, ranges))
+        proposed = propose_encoding(JobState(plan, total_weight=self.total_weight, changes=self.changes), model)
+        vector = secagg.UpdateVector(plan, layout, number, proposed.ranges, proposed.compaction)
+        # These plans weigh each site by its cases.
         for update in updates:
-            peaks = secagg.largest_changes(update.values, layout)
-            if not numbers.fits_compaction(update.values, layout, peaks, int(update.weight)):
-                self.repeated.append(number)
-                numbers = encoding()
+            if not vector.fits_compaction(update.values, secagg.largest_changes(update.values, layout), update.weight):
+                self.misfits.append(number)
+                vector = secagg.UpdateVector(plan, layout, number, proposed.ranges)
                 break
 
-        # These plans weigh each site by its cases.
         sent = []
         for update in updates:
-            rounding = secagg.rounding_stream(update.values, layout, update.site, number)
-            sent.append(MaskedUpdate(update.values, numbers, int(update.weight), (), rounding))
+            rounding = Mask(derive(f"{update.site} {number}".encode(), b"rounding"))
+            sent.append(b"".join(words.tobytes() for words in vector.encode(update.values, update.weight, rounding)))
+        total = cast("Total", _PlainTotal(sent))
         self.total_weight = sum(update.weight for update in updates)
-        aliases = unsent_aliases(layout, plan.model)
-        mean = {}
-        for name in layout.offsets.keys() - aliases.keys():
-            words = [each.read(name, 0, layout.spec(name).size).view(np.uint32) for each in sent]
-            mean[name] = numbers.decode(name, np.sum(words, axis=0, dtype=np.uint32), self.total_weight)
-        mean |= {alias: mean[name] for alias, name in aliases.items()}
+        mean = {spec.name: vector.mean(total, self.total_weight, spec.name, 0, spec.size) for spec in layout.specs}
         peaks = {name: self.total_weight * float(np.abs(values).max()) for name, values in mean.items()}
         self.changes = changes_after(plan, layout, self.changes, peaks, untied=())
         return mean

@@ -51,13 +51,23 @@ class LightSite:
             session = Session(client, hello, lambda _: pb.Throughput())
             attending = asyncio.create_task(session.run())
             submitted = 0
-            while not isinstance(task := await session.instructions.get(), pb.Finish):
-                if isinstance(task, pb.Evaluate):
-                    model = task.model
-                    session.send(pb.Evaluation(round=model.round, model_digest=model.digest, metrics=report.metrics))
-                elif isinstance(task, pb.Train) and task.round > submitted:
-                    await self._exchange(client, job, task, report)
-                    submitted = task.round
+            # With secure aggregation a submission lasts until the next instruction.
+            async with asyncio.TaskGroup() as tasks:
+                exchanging = None
+                while not isinstance(task := await session.instructions.get(), pb.Finish):
+                    if isinstance(task, pb.Train) and task.round == submitted:
+                        continue  # repeated after a reconnection
+                    if exchanging is not None:
+                        exchanging.cancel()
+                    if isinstance(task, pb.Evaluate):
+                        model = task.model
+                        scores = pb.Evaluation(round=model.round, model_digest=model.digest, metrics=report.metrics)
+                        session.send(scores)
+                    elif isinstance(task, pb.Train):
+                        exchanging = tasks.create_task(self._exchange(client, job, task, report))
+                        submitted = task.round
+                if exchanging is not None:
+                    exchanging.cancel()
             attending.cancel()
 
     async def _exchange(self, client: GatewayClient, job: pb.JobRef, task: pb.Train, report: pb.UpdateReport) -> None:
