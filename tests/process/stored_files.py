@@ -27,7 +27,7 @@ PATTERNS = {
         "models": ["models/*"],
         "checksums": ["cohorts/*.members.json"],
         "cohort": ["cohorts/*"],
-        "last update": ["releases/*", "masking/*/*", "plans/*"],
+        "last update": ["releases/*", "plans/*"],
         "ledger": [
             "ledger.db*",
             "noise.key",
@@ -36,8 +36,7 @@ PATTERNS = {
             "scored/*",
             "subgroups/*",
             "plan-digests/*",
-            "masking/*.json",
-            "masking/*.latest",
+            "masking/sums.db*",
         ],
         "bookkeeping": [
             "operator-events/*",
