@@ -69,7 +69,7 @@ class Offer:
         norm = norm_of(update, model, weight_names(model))
         peaks = secagg.largest_changes(update, model)
         offer = cls(plan, header.round, header.model_digest, model, update, digest, training, norm, peaks)
-        if not 0 < offer.weight < secagg.MAX_TOTAL_WEIGHT / len(plan.training_sites):
+        if not training.samples or offer.weight >= secagg.MAX_TOTAL_WEIGHT / len(plan.training_sites):
             detail = "the number of cases is 0, or too large for secure aggregation; set training.weightCap"
             raise RefusedError(Reason.BAD_SAMPLE_COUNT, detail)
         if shared_noise.settings_of(plan):

@@ -19,7 +19,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
 _SCHEMA = """
-CREATE TABLE IF NOT EXISTS sums (job, round, opened_model, record, PRIMARY KEY (job, round));
+CREATE TABLE IF NOT EXISTS sums (job, round, opened_model, record, UNIQUE (job, round, opened_model));
 CREATE INDEX IF NOT EXISTS by_model ON sums (job, opened_model);
 CREATE TABLE IF NOT EXISTS compactions (job, round, digest, PRIMARY KEY (job, round));
 """
@@ -66,7 +66,7 @@ class SumRecords:
             connection.executescript(_SCHEMA)
 
     def earlier(self, plan: Plan, round_number: int, model: bytes | None) -> list[SumRecord]:
-        """Return this round's latest sum, and the opened sums of other rounds that began with the same model."""
+        """Return the opened sums of this round or model, and this round's latest sum if it was not opened."""
         with self._connection() as connection:
             return self._earlier(connection, plan, round_number, model)
 
@@ -82,6 +82,9 @@ class SumRecords:
             if not all(each.allows(record) for each in earlier):
                 raise ValueError("the update is in a sum with other members or weights, which may have been opened")
             if record.is_opened or not any(each.is_opened for each in earlier):
+                # The rows of models stay, because the hub could send each of them again in another round.
+                query = "DELETE FROM sums WHERE job = ? AND round = ? AND opened_model IS NULL"
+                connection.execute(query, (plan.job.uid, round_number))
                 row = (plan.job.uid, round_number, model if record.is_opened else None, record.model_dump_json())
                 connection.execute("INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?)", row)
             connection.execute("COMMIT")
