@@ -42,6 +42,7 @@ def federate(
     gateways: bool = False,
     secure: bool = False,
     links: Sequence[Link] = (),
+    training_s: Sequence[float] = (),
     one_process: bool = False,
 ) -> Measured:
     """Run a job whose sites connect directly or through gateways, and those through `links`, one for each site."""
@@ -58,7 +59,8 @@ def federate(
                 if gateways:
                     run.start(run.commands.gateway(site), **(links[number].environment if links else {}))
                 address = run.addresses.gateways[site] if gateways else run.addresses.aggregator
-                members.append(LightSite(run.folder, site, address, gateways, model, digest))
+                pause_s = training_s[number] if training_s else 0.0
+                members.append(LightSite(run.folder, site, address, gateways, model, digest, training_s=pause_s))
             for group in [members] if one_process else [[each] for each in members]:
                 start_sites(group, run)
             return asyncio.run(measure(run))

@@ -32,6 +32,7 @@ class LightSite:
     update: Path
     digest: FileDigest
     metrics: Sequence[str] = ("dice",)
+    training_s: float = 0.0
 
     async def take_part(self) -> None:
         """Follow the instructions until the job is finished."""
@@ -75,6 +76,7 @@ class LightSite:
         path = self.folder.run / f"{self.name}-{task.round}"
         await _retry(lambda: client.fetch(token, job, task.model, path))
         path.unlink()
+        await asyncio.sleep(self.training_s)
         header = pb.UpdateHeader(
             job=job,
             site=self.name,
