@@ -105,7 +105,7 @@ class JobView:
         owner: uid of the FederatedJob at the hub; name of the SiteJob at a site.
         controller: uid of the object that it is deleted with.
         failed: reason and message once it has failed.
-        basis: the digest of the settings with which a trainer or an inspection was started.
+        basis: the digest of the settings with which a trainer or an inspection was started; an aggregator's release.
         ended_at: when it completed or failed.
         gpus: GPUs of its pod.
         failures: failed pods, without disrupted ones.

@@ -164,19 +164,6 @@ def test_a_failed_aggregator_fails_the_job_and_stops_its_trainers(running):
     wait_until("no trainer", lambda: jobs(federation.hospital, north), is_it=lambda left: not left)
 
 
-def test_a_round_that_lost_its_masks_is_repeated_by_another_attempt(running):
-    federation, north, _, _ = running
-    pod = the_pod(federation.hub, federation.namespace, "aggregator")
-    end_pod(federation.hub, pod, 3, message="MasksLost: too few sites are left to unmask the round")
-    (mirrored,) = site_jobs(federation.hospital, north)
-    for plane, namespace, job in (
-        (federation.hub, federation.namespace, "brain-aggregator"),
-        (federation.hospital, north, mirrored),
-    ):
-        wanted = [f"{job}-2"]
-        wait_until(f"{wanted}", lambda p=plane, n=namespace: jobs(p, n), is_it=lambda found, w=wanted: found == w)
-
-
 def test_a_suspended_job_stops_everywhere_and_resumes_as_another_attempt(running):
     federation, north, _, _ = running
     federation.patch("brain", {"suspend": True})

@@ -48,7 +48,7 @@ groups:
       sum by (job_namespace, job_name) (fedward_aggregator_site_connected unless fedward_aggregator_site_external)
         < on (job_namespace, job_name) max by (job_namespace, job_name) (fedward_aggregator_quorum)
         and on (job_namespace, job_name) fedward_aggregator_state{state="Training"} == 1
-        unless on (job_namespace, job_name) fedward_operator_job_state{state=~"WaitingForAdmission|WaitingForTurn"} == 1
+        unless on (job_namespace, job_name) fedward_operator_job_state{state=~"WaitingForAdmission|WaitingForTurn|UpgradeNeeded"} == 1
     for: 2m
     labels: {severity: critical}
     annotations:
@@ -61,7 +61,7 @@ groups:
       (time() - fedward_aggregator_round_deadline_timestamp_seconds) > 0
         and on (job_namespace, job_name) fedward_aggregator_round_deadline_timestamp_seconds > 0
         and on (job_namespace, job_name) fedward_aggregator_state{state=~"Waiting|Training|Aggregating|Evaluating"} == 1
-        unless on (job_namespace, job_name) fedward_operator_job_state{state=~"WaitingForAdmission|WaitingForTurn"} == 1
+        unless on (job_namespace, job_name) fedward_operator_job_state{state=~"WaitingForAdmission|WaitingForTurn|UpgradeNeeded"} == 1
     for: 15m
     labels: {severity: critical}
     annotations:
@@ -90,7 +90,7 @@ groups:
       runbook_url: docs/reference/alerts.md#fedwardjobfailed
 
   - alert: FedwardJobNeedsRepair
-    expr: max by (job_namespace, job_name, state) (fedward_operator_job_state{state=~"WaitingForRepair|VolumeMissing"}) == 1
+    expr: max by (job_namespace, job_name, state) (fedward_operator_job_state{state=~"WaitingForRepair|VolumeMissing|UpgradeNeeded|SumBlocked"}) == 1
     for: 5m
     labels: {severity: warning}
     annotations:

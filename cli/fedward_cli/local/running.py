@@ -72,7 +72,7 @@ COMPLETED, FAILED = 0, 3
 """Exit codes of an aggregator that has finished."""
 REFUSED = 4
 """Exit code of a trainer that cannot take part."""
-_ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.MASKS_LOST, Reason.DEADLINE_EXCEEDED, Reason.CANCELLED)
+_ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.DEADLINE_EXCEEDED, Reason.CANCELLED)
 """The reasons for dismissing a site that concern the whole job, and are no fault of that site."""
 _GRACE_S = 5.0
 """How long processes may take to finish by themselves once the job is over."""

@@ -9,6 +9,7 @@ from typing import Literal
 
 from fedward_cli.records.metrics import shown_overall
 from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.presence import may_be_mixed
 from fedward_protocol.text import listed
 from fedward_protocol.wire import federation_pb2 as pb
@@ -93,6 +94,11 @@ class Progress:
         return self.label if self.label and not self.is_mixed else self.site_title
 
     @property
+    def obstacle(self) -> str:
+        """What a person has to do before secure aggregation can go on; empty if nothing."""
+        return self.message if self.state in (Reason.UPGRADE_NEEDED, Reason.SUM_BLOCKED) else ""
+
+    @property
     def is_comparing(self) -> bool:
         """Whether the rounds are over, and each site now trains a model alone to compare it with the federated one."""
         return self.trains_alone and self.state == "Evaluating"
@@ -107,8 +113,8 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
     scores = {site: mean.sum / mean.count for site, mean in means if mean.count}
     return Progress(
         name=plan.job.name,
-        state=status.state or "Starting",
-        message=status.failure.message or waiting,
+        state=status.obstacle.reason or status.state or "Starting",
+        message=status.failure.message or status.obstacle.message or waiting,
         round=status.round,
         rounds=plan.rounds.count,
         metric=metric,

@@ -147,7 +147,7 @@ class Lines(View):
 
     def _milestone_of(self, progress: Progress, seconds_left: float | None) -> tuple[object, ...]:
         state = "Training" if progress.state == "Aggregating" else progress.state
-        awaited = progress.message if state.startswith("Waiting") else ""
+        awaited = progress.message if state.startswith("Waiting") else progress.obstacle
         is_end_unknown = seconds_left is None and progress.expected_end is None
         return _part_of_rounds(progress), _prepared_quarters(progress), state, awaited, is_end_unknown
 
@@ -155,7 +155,7 @@ class Lines(View):
 class FewLines(Lines):
     """A view that prints fewer progress lines than `Lines`, for a run that ends with a summary.
 
-    Its only milestones are the start of the federated training, and the start of the sites' training alone.
+    Its only milestones are the start of the federated training, an obstacle, and the start of the training alone.
     """
 
     def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
@@ -167,6 +167,8 @@ class FewLines(Lines):
         super().say(text)
 
     def _milestone_of(self, progress: Progress, seconds_left: float | None) -> tuple[object, ...]:  # noqa: ARG002
+        if progress.obstacle:
+            return (progress.obstacle,)
         return ("started", progress.is_comparing) if progress.round else ()
 
 

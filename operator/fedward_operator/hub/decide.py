@@ -7,13 +7,13 @@ from datetime import datetime
 
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import quorum_of
-from fedward_operator.api.typed_dicts import RepeatedRoundDict
 from fedward_operator.conditions import find
 from fedward_operator.hub.observed import Decision, Observed, Stage
 from fedward_operator.hub.queue import skew_problem
 from fedward_operator.hub.status import (
     is_tracking_settled,
 )
+from fedward_operator.hub.upgrades import awaits_upgrade, has_outdated_aggregator
 from fedward_operator.pods import JobView, Problem, diagnose, find_stranded
 from fedward_operator.replacements import Replacement, plan_replacement
 from fedward_protocol.plan.evaluation import quorum_sites
@@ -47,17 +47,11 @@ def decide(seen: Observed) -> Decision:
         return Decision(Stage.UNPLANNED, attempt, seen.unplanned, again_s=_retry_plan_s(seen))
 
     needs_new_attempt = _has_readmitted_site(seen)
-    repeated = None
     if seen.aggregator is not None and seen.aggregator.ended and _plan_replacement(seen) is None:
         ended = _decide_outcome(seen, seen.aggregator)
         reason = ended.why.reason if ended.why else None
-        if reason == Reason.MASKS_LOST:
-            # Secure aggregation cannot unmask this round's sum, but a new attempt can repeat the round.
-            repeated = _repeat_round(seen)
-            needs_new_attempt = repeated is not None
-        else:
-            # A hub that was restored from a backup can be at an earlier attempt than its aggregator's journal.
-            needs_new_attempt = reason == Reason.OLD_ATTEMPT and _is_restored(seen)
+        # A hub that was restored from a backup can be at an earlier attempt than its aggregator's journal.
+        needs_new_attempt = reason == Reason.OLD_ATTEMPT and _is_restored(seen)
         if not needs_new_attempt:
             return _with_advice(seen, ended)
 
@@ -66,7 +60,7 @@ def decide(seen: Observed) -> Decision:
         return Decision(Stage.SUSPENDED, attempt, why)
     reached = _attempt_reached(seen, attempt)
     resumes = needs_new_attempt or reached > attempt or conditions.holds(recorded, "Suspended")
-    return replace(_decide_running(seen, reached, resumes=resumes), repeated=repeated)
+    return _decide_running(seen, reached, resumes=resumes)
 
 
 def _retry_plan_s(seen: Observed) -> float:
@@ -75,22 +69,6 @@ def _retry_plan_s(seen: Observed) -> float:
     since = conditions.read_time(admitted.get("lastTransitionTime")) or seen.now
     waited_s = (seen.now - since).total_seconds()
     return min(max(waited_s, 1.0), _MAX_RETRY_PLAN_S)
-
-
-def _repeat_round(seen: Observed) -> RepeatedRoundDict | None:
-    """Count another repetition of the round that has lost its masks; return None if it has had too many.
-
-    Each round may be repeated at least once, because a drain can cause the loss.
-    """
-    before = seen.status.get("repeated", {"round": 0, "count": 0})
-    reported_round = seen.progress.round if seen.progress else 0
-    current_round = max(before["round"], seen.status.get("round", 0), reported_round)
-    count = 1
-    if current_round == before["round"]:
-        count += before["count"]
-    if count > max(seen.spec.backoff_limit, 1):
-        return None
-    return {"round": current_round, "count": count}
 
 
 def _has_readmitted_site(seen: Observed) -> bool:
@@ -145,7 +123,7 @@ def _decide_running(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
     timers_s = [deadline_left_s, *(pod.stranded_in_s(seen.now) for pod in seen.pods)]
     again_s = min((seconds for seconds in timers_s if seconds is not None and seconds > 0), default=None)
     replaces = None
-    if not resumes and _should_drop_init_containers(seen):
+    if not resumes and (has_outdated_aggregator(seen) or _should_drop_init_containers(seen)):
         replaces = seen.aggregator
     return Decision(Stage.RUNNING, next_attempt, _find_problem(seen), again_s=again_s, replaces=replaces)
 
@@ -153,7 +131,7 @@ def _decide_running(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
 def _deadline_left_s(seen: Observed, started: datetime | None) -> float | None:
     """Return the seconds until `activeDeadlineSeconds` have passed; None if no deadline applies."""
     limit_s = seen.spec.active_deadline_seconds
-    if not started or not limit_s:
+    if not started or not limit_s or awaits_upgrade(seen):
         return None
     if seen.progress is not None and seen.progress.state == "Completed":
         return None  # the aggregator only waits for sites that fetch the model

@@ -20,7 +20,6 @@ from fedward_operator.api.typed_dicts import (
     DataWarningInStatusDict,
     DurationInStatusDict,
     FederatedJobStatusDict,
-    RepeatedRoundDict,
     SiteOutlookDict,
 )
 from fedward_operator.conditions import find
@@ -96,6 +95,7 @@ class Observed:
         members: the sites in the plan that are members of the federation, and when they joined, in Unix seconds.
         with_gpu: the sites whose trainers get a GPU.
         skewed: cause and remedy for each site that gets no job, because its release is too far from the hub's.
+        versions: the version that each site has last reported.
         is_masked: whether the plan has secure aggregation.
     """
 
@@ -118,7 +118,15 @@ class Observed:
     members: Mapping[str, int] = field(default_factory=dict)
     with_gpu: frozenset[str] = frozenset()
     skewed: Mapping[str, str] = field(default_factory=dict)
+    versions: Mapping[str, str] = field(default_factory=dict)
     is_masked: bool = False
+
+    @property
+    def obstacle(self) -> Problem | None:
+        """What the aggregator waits for until a person acts."""
+        if self.progress is None or not self.progress.HasField("obstacle"):
+            return None
+        return Problem(self.progress.obstacle.reason, self.progress.obstacle.message)
 
     @property
     def dismissed(self) -> frozenset[str]:
@@ -184,7 +192,7 @@ class Decision:
         expired: delete the job.
         again_s: the seconds after which to reconcile again, if nothing changes before.
         replaces: the aggregator's Job to delete. Its successor continues the same attempt from the journal.
-        replacements, repeated: new values for these fields of the status.
+        replacements: a new value for this field of the status.
     """
 
     stage: Stage
@@ -195,4 +203,3 @@ class Decision:
     again_s: float | None = None
     replaces: JobView | None = None
     replacements: tuple[str, ...] = ()
-    repeated: RepeatedRoundDict | None = None

@@ -16,8 +16,10 @@ from fedward_operator import conditions, reasons, waiting
 from fedward_operator.api.job import quorum_of
 from fedward_operator.api.turn import Demand, Turn
 from fedward_operator.hub.observed import Observed
+from fedward_operator.hub.upgrades import find_outdated_sites
 from fedward_operator.pods import Problem
 from fedward_protocol.plan.evaluation import quorum_sites
+from fedward_protocol.reasons import Reason
 
 PATIENCE = timedelta(minutes=2)
 """How long a job that cannot advance keeps its trainers running although other jobs wait for their sites.
@@ -35,7 +37,7 @@ class Standing:
     Attributes:
         turns: the job's priority in each site's queue, by the site's name.
         stalled_since: since when a job that was allowed to start has had too few trainers to advance.
-        waits_for: what keeps the job from advancing, if that is admission, room at a site or a repair.
+        waits_for: what keeps the job from advancing, if that is admission, room at a site, a repair or an upgrade.
         position: its worst position in any site's queue, if it waits for room there.
         again_s: the seconds after which the priorities change even if nothing else does.
     """
@@ -55,6 +57,10 @@ class Standing:
 def standing_of(seen: Observed) -> Standing:
     """Compute the priority that a running job requests in each site's queue, and what the job is waiting for."""
     sites = seen.sites or ()
+    if outdated := find_outdated_sites(seen):
+        # That can take weeks, so no trainer keeps its GPU. Each one starts again with its site's new image.
+        return Standing(dict.fromkeys(sites, Turn()), waits_for=outdated)
+
     counted = quorum_sites(sites, seen.spec.evaluation)
     quorum = quorum_of(seen.spec.rounds, len(counted))
     admitting = [site for site in counted if _has_admitted(seen, site)]
@@ -65,7 +71,9 @@ def standing_of(seen: Observed) -> Standing:
     stalled_since = _stalled_since(seen, admitting, quorum)
     left_s = (stalled_since + _patience(seen, admitting, quorum) - seen.now).total_seconds() if stalled_since else None
     gives_way = left_s is not None and left_s <= 0
-    waits_for = _waits_for(seen, counted, admitting, quorum) if stalled_since else None
+    waits_for = seen.obstacle
+    if stalled_since and not _is_sum_blocked(seen):
+        waits_for = _waits_for(seen, counted, admitting, quorum) or waits_for
     if gives_way and len(admitting) < quorum and not _is_ending(seen):
         return Standing(dict.fromkeys(sites, Turn()), waits_for=waits_for)
 
@@ -130,6 +138,10 @@ def _serves(seen: Observed) -> bool:
     return any(pod.ready for pod in seen.pods)
 
 
+def _is_sum_blocked(seen: Observed) -> bool:
+    return seen.obstacle is not None and seen.obstacle.reason == Reason.SUM_BLOCKED
+
+
 def _is_ending(seen: Observed) -> bool:
     # A job without rounds waits for its quorum's evaluations without a deadline, like any round.
     return seen.progress is not None and seen.progress.state in _ENDING and seen.rounds > 0
@@ -141,7 +153,7 @@ def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> dat
     A site counts as ready if it has merely paused this job's trainer in favour of another job.
     """
     before = conditions.read_time(seen.status.get("stalledSince"))
-    if not _serves(seen):
+    if not _serves(seen) or _is_sum_blocked(seen):
         return before or seen.now
     if seen.progress is not None and seen.progress.state == "Aggregating" and not seen.is_masked:
         return None

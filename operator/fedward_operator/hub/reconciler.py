@@ -240,6 +240,7 @@ class HubReconciler:
             site_jobs=site_jobs,
             with_gpu=sites_with_gpu(spec, heartbeats, site_jobs),
             skewed=skewed_sites(caches),
+            versions={site: heartbeat.offer.version or "" for site, heartbeat in heartbeats.items() if heartbeat},
             is_masked=self._planner.is_masked(owner.key),
             aggregator=aggregator,
             pods=pods,

@@ -27,6 +27,7 @@ from fedward_operator.pods import TMP, failure_policy, isolation_check, mount, r
 from fedward_protocol.pki import aggregator_name
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import parse_quantity
+from fedward_protocol.releases import RELEASE
 
 METRICS_PORT = 9090
 SCRAPE_ANNOTATIONS = {"prometheus.io/scrape": "true", "prometheus.io/port": str(METRICS_PORT)}
@@ -109,7 +110,7 @@ def aggregator_job(
     """Return the Job of the aggregator; its init containers create the first model unless the job has one."""
     manifest = child_manifest(kinds.JOB, owner, naming.aggregator_job(owner.name, attempt))
     labels = pod_labels(owner, AGGREGATOR, attempt)
-    manifest["metadata"]["labels"] |= labels
+    manifest["metadata"]["labels"] |= labels | {naming.LABEL_BASIS: str(RELEASE)}
     first, first_volumes = ([], []) if has_model else _first_model(spec, settings)
     if first and settings.verify_isolation:
         first.insert(0, isolation_check(settings.trainer_image))

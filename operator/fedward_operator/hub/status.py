@@ -36,6 +36,7 @@ from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Trac
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.queue import Standing, standing_of
 from fedward_operator.hub.unusual_updates import updates_condition
+from fedward_operator.hub.upgrades import awaits_upgrade
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.plan.evaluation import name_of_mean, quorum_sites
@@ -133,10 +134,10 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     if stage is Stage.COMPLETED and not completed_before:
         current_round = seen.early_end.round if seen.early_end else seen.rounds  # the last report may have been missed
     start_time = before.get("startTime")
-    if stage is Stage.RUNNING:
+    if stage is Stage.SUSPENDED or (stage is Stage.RUNNING and awaits_upgrade(seen)):
+        start_time = None  # activeDeadlineSeconds counts anew afterwards
+    elif stage is Stage.RUNNING:
         start_time = start_time or conditions.show_time(seen.now)
-    elif stage is Stage.SUSPENDED:
-        start_time = None
     evaluated_round = _evaluated_round(progress, before)
     is_untrained = evaluated_round == 0 and seen.rounds > 0
     findings = list(_findings(seen, decision, standing, sites))
@@ -145,7 +146,6 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "planDigest": plan_digest,
         "jobUid": before.get("jobUid"),
         "attempt": decision.attempt,
-        "repeated": decision.repeated or before.get("repeated"),
         "replacements": decision.replacements or (None if stage is Stage.SUSPENDED else before.get("replacements")),
         "startTime": start_time,
         "releaseTime": _release_time(before, stage, standing, current_round),

@@ -1513,7 +1513,7 @@ spec:
                 minimum: 0
               repeated:
                 type: object
-                description: The last round that lost its masks
+                description: 'Only in stored jobs: the last round that lost its masks'
                 required:
                 - round
                 - count
@@ -1535,7 +1535,7 @@ spec:
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               startTime:
                 type: string
-                description: When the job started or resumed; it may then wait for approvals
+                description: When the job started or resumed, also after UpgradeNeeded; it may then wait for approvals
                 pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
               releaseTime:
                 type: string

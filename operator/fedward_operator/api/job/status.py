@@ -132,12 +132,12 @@ class FederatedJobStatus(Resource):
     plan_digest: Sha256 | None = Field(None, description="SHA-256 of the plan; once set, spec is immutable")
     job_uid: str | None = Field(None, max_length=64, description="Of a restored job: the uid that is in its plan")
     attempt: int = Field(0, ge=0, description="Rises each time the job resumes")
-    repeated: RepeatedRound | None = Field(None, description="The last round that lost its masks")
+    repeated: RepeatedRound | None = Field(None, description="Only in stored jobs: the last round that lost its masks")
     replacements: tuple[Timestamp, ...] | None = Field(
         None, max_length=64, description="Creation times of the aggregators that were replaced after restarts of a node"
     )
     start_time: Timestamp | None = Field(
-        None, description="When the job started or resumed; it may then wait for approvals"
+        None, description="When the job started or resumed, also after UpgradeNeeded; it may then wait for approvals"
     )
     release_time: Timestamp | None = Field(
         None, description="When enough sites had admitted it; the report's time counts from then"

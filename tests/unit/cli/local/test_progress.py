@@ -281,3 +281,15 @@ def test_a_dice_that_counts_false_positives_is_called_mixed(metrics, model, titl
 
     assert f"sites, {title} 0." in console.file.getvalue()
     assert re.search(rf"state +{title} ", console.file.getvalue())
+
+
+@pytest.mark.parametrize("kind", [Lines, FewLines])
+def test_each_new_obstacle_is_printed_at_once(documents, kind):
+    lines = []
+    view = kind(lines.append)
+    for message in ("bring back east", "bring back east", "bring back west"):
+        obstacle = pb.Refusal(reason="SumBlocked", message=message)
+        view.show(of_status(documents.plan(), pb.JobStatus(state="Training", round=2, obstacle=obstacle)))
+
+    assert [line.rpartition(", ")[2] for line in lines] == ["bring back east", "bring back west"]
+    assert all("SumBlocked" in line for line in lines)

@@ -43,7 +43,6 @@ QUORUM_LOST = {
     "aggregator": aggregator(failed=("PodFailurePolicy", "exit code 3")),
     "progress": progress("Failed", failure=("QuorumLost", "east has failed")),
 }
-MASKS_LOST = {**QUORUM_LOST, "progress": progress("Failed", failure=("MasksLost", "2 sites are left"))}
 OFTEN = ("BackoffLimitExceeded", "reached the limit")
 
 UNPLANNED = {
@@ -63,13 +62,11 @@ RUNS = {
     "no pod because of a quota": (observed(RUNNING, not_created="exceeded quota: compute"), 1, "QuotaExceeded"),
     "a child was refused": (observed(RUNNING, refused=NO_NAMESPACE), 1, "SiteNamespaceMissing"),
     "resumed": (observed(SUSPENDED), 2, None),
-    "repeats a round without the sites that it lost": (observed(RUNNING, **MASKS_LOST), 2, None),
     "resumed before its first attempt": (observed({**SUSPENDED, "attempt": 0}), 1, None),
     "resumed with a new deadline": (observed(SUSPENDED, NOON + 9 * HOUR, spec=ONE_HOUR), 2, None),
 }
 SUSPENDS = {
     "created suspended": (observed(spec=SUSPEND), 0, "Suspended"),
-    "suspended while a round should be repeated": (observed(RUNNING, spec=SUSPEND, **MASKS_LOST), 1, "Suspended"),
     "suspended while running": (observed(RUNNING, spec=SUSPEND, aggregator=aggregator()), 1, "Suspended"),
 }
 COMPLETES = {
@@ -198,23 +195,3 @@ def test_a_job_resumed_without_sites_waits_and_starts_a_new_attempt():
     job.after(10, connected=connected())
 
     assert (job.decision.stage, job.decision.attempt) == (Stage.RUNNING, 2)
-
-
-@pytest.mark.parametrize("suspensions", [0, 5])
-@pytest.mark.parametrize(
-    ("limit", "rounds", "survived"),
-    [(3, [2, 2, 2, 2], 3), (1, [2, 3, 4, 5, 5], 4), (0, [2, 3, 3], 2)],
-)
-def test_only_masks_lost_in_one_round_use_up_its_retries(suspensions, limit, rounds, survived):
-    job = SimulatedJob().started()
-    for _ in range(suspensions):
-        job.after(10, spec=SUSPEND).after(10)
-    stages = []
-    for number in rounds:
-        attempt = job.after(10).status["attempt"]
-        failed = aggregator(attempt, failed=("PodFailurePolicy", "exit code 3"))
-        reported = progress("Failed", number, attempt, failure=("MasksLost", "2 sites are left"))
-        stages.append(job.after(10, spec=spec(backoffLimit=limit), aggregator=failed, progress=reported).decision.stage)
-
-    assert stages == [Stage.RUNNING] * survived + [Stage.FAILED]
-    assert job.condition("Failed") == ("True", "MasksLost")
