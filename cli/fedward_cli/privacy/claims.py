@@ -197,8 +197,8 @@ def _risks_of_other_sites(account: Account) -> Iterator[str]:
         )
     elif account.allowance.is_masked and plan.rounds.quorum < sites:
         yield (
-            f"The hub can read a sum of {summed_sites(plan.rounds.quorum, sites)}, so two sums can isolate your "
-            "update. rounds.quorum: 100% prevents this within a job."
+            f"The hub can read a sum of {summed_sites(plan.rounds.quorum, sites)}, so comparing the rounds with "
+            "and without your site can approximate your update. rounds.quorum: 100% prevents this within a job."
         )
     if sites == 2:
         yield "Only two sites train, so the other one can compute your updates."

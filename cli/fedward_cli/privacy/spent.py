@@ -126,9 +126,8 @@ def _of_masks(result: Result, network: Network) -> Finding:
     sites = sum(not site.is_external for site in result.sites)
     parts = ["Secure aggregation showed the hub only sums of updates, which can still reveal facts about patients."]
     if 0 < network.quorum < sites:
-        parts.append(
-            f"The hub could read a sum of {summed_sites(network.quorum, sites)}, so two sums can isolate an update."
-        )
+        summed = summed_sites(network.quorum, sites)
+        parts.append(f"The hub could read a sum of {summed}, so comparing sums can show much of one site's update.")
     if sites == 2:
         parts.append("Each of the two sites can compute the other's updates.")
     return Finding(code="UpdatesMasked", severity="note", message=" ".join(parts))

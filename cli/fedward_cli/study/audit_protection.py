@@ -25,6 +25,7 @@ class Protection:
             releases.
         filtered: The ε and δ that the gateway's filters gave each update; 0 without a guarantee.
         reported: For each update, the ε and δ that a patient had spent in the job, as the trainer reported them.
+        uploads: The number of updates that were sent. Of the others, only what `ready` records has left.
         unmasked: The number of updates that the hub could read.
         colluding: The number of sites that may collude with the hub if each site adds only a share of the noise.
         exact_scores: The number of sets of scores that left without noise.
@@ -36,6 +37,7 @@ class Protection:
     filtered: list[tuple[float, float]] = field(default_factory=list)
     reported: list[tuple[float, float]] = field(default_factory=list)
     rounds: set[int] = field(default_factory=set)
+    uploads: int = 0
     unmasked: int = 0
     colluding: int = 0
     exact_scores: int = 0
@@ -50,12 +52,15 @@ class Protection:
         elif "terms" in facts and not (self.reported or self.noise):
             self.unit = "patient"
 
-    def add_update(self, facts: Facts) -> None:
+    def add_cost(self, facts: Facts) -> None:
         self.filtered.append((facts.get("epsilon") or 0, facts.get("delta") or 0))
         self.reported.append((facts.get("reported_epsilon") or 0, facts.get("reported_delta") or 0))
         self.rounds.add(facts["round"])
-        self.unmasked += not facts.get("masked_with")
         self.colluding = facts.get("colluding_sites", 0)
+
+    def add_upload(self, facts: Facts) -> None:
+        self.uploads += 1
+        self.unmasked += not facts.get("masked_with")
 
     def add_scores(self, facts: Facts) -> None:
         if "scores_epsilon" in facts:
@@ -85,7 +90,9 @@ class Protection:
 
     def _updates(self) -> Iterator[str]:
         allowed = f", of at most {self.terms['most_updates']}" if self.terms else ""
-        yield f"{len(self.filtered)} sent{allowed}"
+        yield f"{self.uploads} sent{allowed}"
+        if unsent := len(self.filtered) - self.uploads:
+            yield f"{unsent} more announced and charged, but not sent"
         if self.unmasked:
             yield "the hub could read them"
         elif self.terms:

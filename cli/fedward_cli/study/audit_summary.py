@@ -99,7 +99,8 @@ class Summary:
         self._policy: Facts | None = None
         self._jobs: dict[str, Job] = {}
         self._periods: dict[tuple[str, str, str], Period] = {}
-        self._updates: set[tuple[object, ...]] = set()
+        self._charged: set[tuple[object, ...]] = set()
+        self._uploaded: set[tuple[object, ...]] = set()
         self._unbounded: set[str] = set()
         self._undeclared: set[str] = set()
         self._deltas: dict[str, dict[str, float]] = {}
@@ -138,7 +139,7 @@ class Summary:
         if facts.get("approved_by") and job.approver is None:
             job.history.append((time, f"Runs with the approval of {facts['approved_by']}."))
         job.approver = facts["by"] if event == "approved" else facts.get("approved_by", job.approver)
-        if event in ("update", "evaluation"):
+        if event in ("ready", "update", "evaluation"):
             if not job.has_sent:
                 job.history.append((time, "The first result left."))
             job.has_sent = True
@@ -151,33 +152,45 @@ class Summary:
         deltas = self._deltas.setdefault(period.dataset, {})
         known = (deltas.get(period.job_uid), facts.get("reported_delta"), facts.get("scores_delta"))
         deltas[period.job_uid] = max(each or 0 for each in known)
-        if event == "update":
+        if event != "evaluation":
             update = (_uid(facts), facts["round"], identify_update(facts))
-            if update in self._updates:
+            # With secure aggregation an update is charged once it is ready, even if no sum ever includes it.
+            if update not in self._charged:
+                self._charged.add(update)
+                self._charge(period, facts, protection)
+            if event == "ready" or update in self._uploaded:
                 return
-            self._updates.add(update)
+            self._uploaded.add(update)
             period.updates += 1
             period.update_bytes += facts["nbytes"]
-            period.spent_epsilon = facts.get("spent_epsilon") or None
-            if "charged_as" not in facts:  # otherwise the same noisy values were masked again
-                protection.add_update(facts)
-            if not facts.get("reported_epsilon"):
-                self._unbounded.add(period.dataset)
-            period.spent_delta = protection.terms.get("spent_delta") if period.spent_epsilon else None
-        if event == "update" or "reported_spent_epsilon" in facts:
-            period.spent_epsilon_of_patients = facts.get("reported_spent_epsilon") or None
-            datasets = {period.dataset, *protection.terms.get("same_patients", ())}
-            if protection.unit == "case":
-                self._undeclared.add(period.dataset)
-            period.unit = "case" if datasets & self._undeclared else "patient"
-            period.has_unbounded_updates = bool(datasets & self._unbounded)
-            # A gateway that recorded no total δ added up those of the jobs.
-            added = sum(sum(self._deltas.get(each, {}).values()) for each in datasets)
-            period.spent_delta_of_patients = facts.get("reported_spent_delta") or added or None
+            if "charged_as" not in facts:
+                protection.add_upload(facts)
+        elif "reported_spent_epsilon" in facts:
+            self._note_patient_loss(period, facts, protection)
         if any(facts.get(name) for name in ("metrics", "histograms", "marked_sizes", "noisy", "label_check")):
             protection.add_scores(facts)
             period.scores += 1
             period.scores_without_noise += "noisy" not in facts
+
+    def _charge(self, period: Period, facts: Facts, protection: Protection) -> None:
+        period.spent_epsilon = facts.get("spent_epsilon") or None
+        period.spent_delta = protection.terms.get("spent_delta") if period.spent_epsilon else None
+        if "charged_as" not in facts:  # otherwise the same noisy values were masked again
+            protection.add_cost(facts)
+        if not facts.get("reported_epsilon"):
+            self._unbounded.add(period.dataset)
+        self._note_patient_loss(period, facts, protection)
+
+    def _note_patient_loss(self, period: Period, facts: Facts, protection: Protection) -> None:
+        period.spent_epsilon_of_patients = facts.get("reported_spent_epsilon") or None
+        datasets = {period.dataset, *protection.terms.get("same_patients", ())}
+        if protection.unit == "case":
+            self._undeclared.add(period.dataset)
+        period.unit = "case" if datasets & self._undeclared else "patient"
+        period.has_unbounded_updates = bool(datasets & self._unbounded)
+        # A gateway that recorded no total δ added up those of the jobs.
+        added = sum(sum(self._deltas.get(each, {}).values()) for each in datasets)
+        period.spent_delta_of_patients = facts.get("reported_spent_delta") or added or None
 
     def _period(self, time: str, facts: Facts) -> Period:
         month, uid, dataset = time[:7], _uid(facts), facts.get("dataset", "")

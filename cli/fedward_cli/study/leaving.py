@@ -64,7 +64,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         error = ", and the mean training loss" if account.sends_training_error else ""
         facts = ("samples", "steps", "loss")
         yield Leaving(f"Number of training cases and steps{error}", "with each update", groups, facts, rounds)
-        yield from _magnitudes(plan)
+        yield from _before_sums(plan)
     if account.sends_scores:
         yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
         yield from _changes_of_validation(account)
@@ -272,11 +272,16 @@ def _subgroups(account: Account, groups: str) -> Leaving:
     return Leaving(f"Test scores and counts by {columns}", "once", protection, ("subgroups",), 1)
 
 
-def _magnitudes(plan: Plan) -> Iterator[Leaving]:
-    if plan.aggregation.is_secure and not shared_noise.settings_of(plan):
+def _before_sums(plan: Plan) -> Iterator[Leaving]:
+    if not plan.aggregation.is_secure:
+        return
+    if not shared_noise.settings_of(plan):
         what = "Order of magnitude of the update and of any very large change, and whether it fits compact masks"
-        facts = ("rounded_norm", "missing_bits", "needs_full_encoding")
-        yield Leaving(what, "with each update", "rounded", facts, plan.rounds.count)
+        facts = ("rounded_norm", "exceeds_model", "missing_bits", "needs_full_encoding")
+        protection = "rounded; the other hospitals see the first if an absurdly long update is left out"
+        yield Leaving(what, "before each update, even if no sum follows", protection, facts, plan.rounds.count)
+    what = "The hospitals of an earlier sum with this update, and whether your weight has changed since"
+    yield Leaving(what, "if a round is repeated", "no number of cases", ("summed_before_with", "has_changed"))
 
 
 def _protection_of_updates(account: Account) -> str:

@@ -107,7 +107,7 @@ def test_another_seed_exposes_other_patients_of_a_private_job_with_exact_scores(
 def test_a_masked_sum_is_shown_with_its_quorum_and_is_no_remedy_for_the_head(quorum, summed):
     found = review(subject(head(aggregation={"secure": True}, rounds={"quorum": quorum})))
     assert found.leaving[0].protection == f"with secure aggregation, the hub sees only a sum of {summed}"
-    assert any("two sums can isolate" in each for each in found.warnings) == (quorum < 5)
+    assert any("can approximate your update" in each for each in found.warnings) == (quorum < 5)
     assert any(
         "who was in the training set" in each and "only training.differentialPrivacy" in each for each in found.warnings
     )
