@@ -129,6 +129,7 @@ def result_of(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round ended without this site", site=site, round=number)
         for number, closed in sorted(history.closed.items())
         for site in closed.missing
+        if closed.sites  # no site has missed a void round
     )
     advice = commands_for(task).if_untrained(plan) if task else ""
     advice = "; otherwise ".join(filter(None, [unchanged.likely_cause(plan), advice]))

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
+from fedward_cli.records.rounds import ROUND_VOID
 from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
@@ -25,8 +26,14 @@ _NAN_REMEDY = (
 
 
 def of_federation(closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
-    """Yield a warning if any of the `closed` rounds left the global model unchanged."""
-    if rounds := sorted(number for number, each in closed.items() if each.is_unchanged):
+    """Yield warnings about the `closed` rounds that left the global model unchanged."""
+    void = _void_rounds(closed)
+    if void:
+        message = f"{_name_rounds(void)} did not change the model, because secure aggregation had too few sound updates"
+        remedy = "check the sites whose updates were refused"
+        problem = Problem.of(Finding(code=ROUND_VOID, message=message, remedy=remedy), round=void[0])
+        yield problem.model_copy(update={"count": len(void)})
+    if rounds := sorted(number for number, each in closed.items() if each.is_unchanged and number not in void):
         remedy = "check that the program trains whenever task.trains is true, and that no filter removes everything"
         yield _problem(rounds, remedy, None)
 
@@ -73,13 +80,15 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
     from fedward.submissions import REPEATED_REMEDY, Submissions
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
+    # The round after a void one starts from the same model, so a sound program can arrive at the same weights.
+    retried = {number + 1 for number in _void_rounds(closed)}
     states = {site: folder.program(site) for site in sites}
     yield from _of_metrics([state / exchange.NOT_FINITE for state in states.values()])
     yield from _of_counts(states)
     for site, state in states.items():
         if rounds := [number for number in changed if (state / f"{exchange.UNCHANGED}{number}").exists()]:
             yield _problem(rounds, exchange.UNCHANGED_REMEDY, site)
-        if rounds := Submissions(state).repeated_rounds():
+        if rounds := [number for number in Submissions(state).repeated_rounds() if number not in retried]:
             statement = f"the program submitted the same weights as in an earlier round in {_name_rounds(rounds)}"
             yield Problem.of(
                 Finding(code=_REPEATED, message=statement, remedy=REPEATED_REMEDY), site=site, round=rounds[0]
@@ -87,6 +96,10 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
         for note in read_notes(state):
             yield Problem.of(note, site=site)
         yield from _of_working_folder(state, site)
+
+
+def _void_rounds(closed: Mapping[int, pb.RoundClosed]) -> list[int]:
+    return sorted(number for number, each in closed.items() if each.is_unchanged and not each.sites)
 
 
 def _of_metrics(files: Iterable[Path]) -> Iterator[Problem]:

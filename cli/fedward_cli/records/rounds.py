@@ -25,6 +25,9 @@ from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.records import Record
 from fedward_protocol.scores.overall import is_outdated
 
+ROUND_VOID = "RoundVoid"
+"""The code of the warning about rounds without a sum, in which secure aggregation had too few sound updates."""
+
 
 class Release(Record):
     """The privacy filters that a site's gateway applied to one update, and their privacy loss.
@@ -103,7 +106,7 @@ class RoundRecord(Record):
     release: Release | None = None
     received_at: UnixTime | None = None
     update: UpdateMeasure | None = None
-    """How the update compares with the others of its round; None with secure aggregation, or if it was not recorded."""
+    """How the update compares with the others of its round. With secure aggregation, only a refused one has this."""
 
     @property
     def has_update(self) -> bool:
@@ -119,7 +122,7 @@ class ClosedRound(Record):
 
     round: Number
     sites: tuple[Name, ...] = ()
-    """The sites whose updates were counted."""
+    """The sites whose updates were counted; none if the round was void."""
     missing: tuple[Name, ...] = ()
     opened_at: UnixTime
     closed_at: UnixTime

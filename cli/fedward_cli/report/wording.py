@@ -15,6 +15,7 @@ from fedward_cli.report import thresholds
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.classifier import show_threshold
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.releases import Release, release_of
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of, known_metric, split_name, unit_of
 from fedward_protocol.scores.presence import DICE_PRESENT, FALSE_ALARMS, WHERE_PRESENT, has_scores_by_presence
@@ -292,7 +293,9 @@ def meaning(split: Split, result: Result) -> str:
 
 def healthy_share(result: Result) -> str:
     """Return a phrase that says which weight the sites without findings had."""
-    if result.network and result.network.is_secure:
+    release = release_of(result.software.removeprefix("fedward ")) or Release(0, 0)
+    # Earlier releases fixed the weights before they knew which sites would deliver.
+    if result.network and result.network.is_secure and release < Release(0, 14):
         return "were limited to an eighth of the weight, as estimated before each masked round"
     return "had at most an eighth of the weight"
 

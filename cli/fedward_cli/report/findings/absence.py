@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from fedward_cli.records import Problem, Result, scores_of
-from fedward_cli.records.rounds import RoundRecord
+from fedward_cli.records.rounds import ROUND_VOID, RoundRecord
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.findings import Code, Finding
 from fedward_protocol.reasons import UPDATE_REFUSED, Reason
@@ -55,6 +55,8 @@ def sites_lacking_in(number: int, result: Result, records: Iterable[RoundRecord]
     """Return the final model's sites that sent no update in another round; none if the run has not recorded them."""
     trained = result.model.sites.trained if result.model and result.model.sites else ()
     updated = {record.site for record in records if record.round == number and record.has_update}
+    if not updated:
+        return ()  # a void round, whose model is that of the round before
     return tuple(site for site in trained if site not in updated)
 
 
@@ -135,7 +137,8 @@ def _missed_rounds(result: Result) -> Iterator[Finding]:
     fullest = max(trained.values(), default=0)
     troubled.update(name for name, count in trained.items() if count < fullest)
     troubled -= result.unfitted_sites.keys()
-    rounds = {name: count for name, count in trained.items() if name in troubled and count < result.rounds_done}
+    summed = result.rounds_done - sum(problem.count for problem in result.problems if problem.reason == ROUND_VOID)
+    rounds = {name: count for name, count in trained.items() if name in troubled and count < summed}
     if not rounds:
         return
     subject = "This site" if len(rounds) == 1 else "These sites"

@@ -54,6 +54,22 @@ def test_the_remedy_for_an_unchanged_model_begins_with_the_setting_that_explains
     assert field in remedy.partition(";")[0]
 
 
+def test_a_void_round_is_named_and_blames_no_sound_site(tmp_path):
+    sites = ["east", "north", "south"]
+    rounds = [
+        pb.RoundClosed(round=1, sites=sites),
+        pb.RoundClosed(round=2, missing=sites, is_unchanged=True),
+        pb.RoundClosed(round=3, sites=sites),
+    ]
+    history = [pb.Observation(round_closed=each) for each in rounds]
+    history.append(pb.Observation(status=pb.JobStatus(state="Completed")))
+
+    result = ended(tmp_path, plan_of(sites, [GRADE], training={"patch": [224, 224]}), history)
+
+    about_rounds = [(each.reason, each.round) for each in result.problems if each.round]
+    assert about_rounds == [("RoundVoid", 2)]
+
+
 def test_the_sites_of_a_resumed_run_are_not_lost_before_they_connect(documents):
     sites = [pb.SiteStatus(name="north", state="Lost"), pb.SiteStatus(name="south", state="Lost", last_seen=5)]
     progress = of_status(documents.plan(), pb.JobStatus(state="Training", attempt=2, sites=sites))
