@@ -20,7 +20,7 @@ from fedward_protocol.narrow_words import has_narrow_words
 from fedward_protocol.normalisation import is_statistic
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
 from fedward_protocol.plan.transport import is_rounded
-from fedward_protocol.secure_aggregation import can_be_narrow, can_be_unchanged, sent_spans
+from fedward_protocol.secure_aggregation import Compaction, UpdateVector, can_be_narrow, can_be_unchanged
 from fedward_protocol.tensors import Layout, blocks
 from fedward_protocol.tied_tensors import shared_aliases, unsent_aliases
 
@@ -105,21 +105,15 @@ def noise_warning(plan: Plan, model: FirstModel, required: Mapping[str, Sequence
 
 def _masked_nbytes(plan: Plan, layout: Layout, updates: Sequence[Shares], *, has_noise: bool) -> tuple[int, int]:
     """Return the bytes of a masked upload in the first round, and in a later one."""
-    sent = layout.offsets.keys() - unshared_tensors(layout, plan.model)
     # Noise unties a program's tensors, because each copy gets its own.
-    aliases = unsent_aliases if has_noise else shared_aliases
-    sent -= aliases(layout, plan.model).keys()
-    spans = sent_spans(plan, layout, round_number=2)
-    is_narrow = has_narrow_words(plan)
-    first = 0
-    later = 0
-    for name in sent:
-        spec = layout.spec(name)
-        size = len(spans[name]) if name in spans else spec.size
-        first += 4 * size
-        if any(name in update for update in updates) or not can_be_unchanged(plan, name):
-            later += size * (2 if is_narrow and can_be_narrow(spec) else 4)
-    return first, later
+    tied = frozenset(() if has_noise else shared_aliases(layout, plan.model))
+    changed = {name for update in updates for name in update}
+    unchanged = frozenset(name for name in layout.offsets.keys() - changed if can_be_unchanged(plan, name))
+    narrow = {spec.name: 0 for spec in layout.specs if has_narrow_words(plan) and can_be_narrow(spec)}
+    ranges = [0] * len(layout.specs)  # they do not change the size
+    first = UpdateVector(plan, layout, 1, ranges, Compaction(tied))
+    later = UpdateVector(plan, layout, 2, ranges, Compaction(tied, unchanged, narrow))
+    return first.nbytes, later.nbytes
 
 
 def _chains(plan: Plan, required: Mapping[str, Sequence[Filter]]) -> list[tuple[Filter, ...]]:

@@ -164,7 +164,11 @@ def estimate_site(
 
 
 def job_phases(sites: Collection[SiteEstimate]) -> Mapping[Phase, float]:
-    """Return the seconds of each phase of a job whose sites have their own machines, and wait for each other."""
+    """Return the seconds of each phase of a job whose sites have their own machines, and wait for each other.
+
+    Each phase takes as long as at its slowest site, so no upload overlaps another site's training. Under secure
+    aggregation none can, and a plain job gains nothing from it while all links have the same assumed speed.
+    """
     by_site = [site.phases for site in sites]
     phases = {phase: max(own[phase] for own in by_site) for phase in Phase}
     phases[Phase.TRANSFERS] += _queueing_seconds(sites)
@@ -178,8 +182,12 @@ def _queueing_seconds(sites: Collection[SiteEstimate]) -> float:
     if traffic is None:
         return 0
     earlier_groups = (len(training) - 1) // MAX_TRANSFERS
-    # Uploads and downloads have their own limits, so one group uploads while the next downloads.
-    return earlier_groups * transfer_seconds(traffic.first + plan.rounds.count * max(traffic.up, traffic.down))
+    if plan.aggregation.is_secure:
+        round_bytes = traffic.up + traffic.down  # no upload begins before the last group has trained
+    else:
+        # Uploads and downloads have their own limits, so one group uploads while the next downloads.
+        round_bytes = max(traffic.up, traffic.down)
+    return earlier_groups * transfer_seconds(traffic.first + plan.rounds.count * round_bytes)
 
 
 def disk_need(

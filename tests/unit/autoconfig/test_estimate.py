@@ -36,14 +36,18 @@ def test_the_phases_are_those_counted_by_hand(sites):
     assert estimate.first_score_s <= 3600
 
 
-@pytest.mark.parametrize(("sites", "earlier_groups"), [(32, 0), (33, 1), (100, 3)])
-def test_sites_beyond_the_hubs_32_transfers_wait_for_those_before_them(sites, earlier_groups):
-    plan = plan_for(*[livers()] * sites, **GIVEN)
+@pytest.mark.parametrize(
+    ("sites", "is_secure", "earlier_groups", "round_bytes"),
+    # A masked upload has 125 MB, and waits for all downloads of 32 MB. A plain one has 32 MB, and overlaps them.
+    [(32, True, 0, 157e6), (33, True, 1, 157e6), (100, True, 3, 157e6), (33, False, 1, 32e6)],
+)
+def test_sites_beyond_the_hubs_32_transfers_wait_for_those_before_them(sites, is_secure, earlier_groups, round_bytes):
+    plan = plan_for(*[livers()] * sites, **GIVEN | {"aggregation": {"secure": is_secure}})
     estimate = estimate_site(plan, livers(), GPU)
 
     waiting_s = job_phases([estimate] * sites)[Phase.TRANSFERS] - estimate.phases[Phase.TRANSFERS]
 
-    assert waiting_s == pytest.approx(earlier_groups * (250e6 + plan.rounds.count * 125e6) * 8 / 20e6, rel=0.02)
+    assert waiting_s == pytest.approx(earlier_groups * (250e6 + plan.rounds.count * round_bytes) * 8 / 20e6, rel=0.02)
 
 
 @pytest.mark.parametrize(
