@@ -78,7 +78,7 @@ def undisturbed(tmp_path_factory, share):
 
 def test_secure_aggregation_gives_the_same_model_within_fixed_point_error(undisturbed):
     journal = undisturbed(AGGREGATION[1]).parent / "run/aggregator/journal.db"
-    assert [event.round for event in read_events(journal) if event.kind == "MaskingRepeated"] == [1, 2, 3]
+    assert [bool(event.added_bits) for event in read_events(journal) if event.kind == "SumBegun"] == [True] * 3
     plain, secure = (read_tensors(undisturbed(settings)) for settings in AGGREGATION)
     for name, values in plain.items():
         np.testing.assert_allclose(secure[name], values, atol=1e-4)

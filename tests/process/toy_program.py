@@ -36,7 +36,7 @@ def work(model: Model, site: str, task: fedward.Task) -> int:
     for values in model.values():
         values += drawn.standard_normal(values.shape, dtype=np.float32) * np.float32(0.01)
     if "--growing" in sys.argv:
-        return CASES * 1000 ** (task.round + 1)  # each masked round is then repeated
+        return 300_000 * 1000 ** (task.round - 1)  # each masked round then needs wider ranges
     return CASES
 
 
