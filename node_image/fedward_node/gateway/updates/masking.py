@@ -195,7 +195,9 @@ class Masking:
         aside = joined.member.receive(shares)
         record = joined.record
         # With another factor, two sums of the same members would differ by this site's update alone.
-        repeated = [each.factor for each in self._earlier() if each.roster == record.roster and each.is_opened]
+        # The other members may have opened the first without this site's shares.
+        earlier = sorted(self._earlier(), key=lambda each: not each.is_opened)
+        repeated = [each.factor for each in earlier if each.roster == record.roster and each.has_size(self._size)]
         if repeated and repeated[0] is not None:
             factor = repeated[0]
         elif self._site in record.abstaining:
