@@ -6,6 +6,7 @@ Run it on a release's commit, for the formats that the release has changed. It u
 """
 
 import asyncio
+import hashlib
 import itertools
 import json
 import shutil
@@ -14,7 +15,6 @@ import sys
 from contextlib import AsyncExitStack, closing
 from datetime import UTC, datetime
 from pathlib import Path
-from unittest import mock
 
 import numpy as np
 from safetensors.numpy import load_file, save_file
@@ -82,7 +82,7 @@ def begin_job(folder: Path, **settings: object) -> Bench:
 def copy_state(bench: Bench, folder: Path) -> None:
     """Copy what the aggregator and the gateways would leave if they were killed now."""
     shutil.copytree(bench.folder, folder, ignore=shutil.ignore_patterns("tls-*"), dirs_exist_ok=True)
-    for name in ("plain", "encoded", *SITES):
+    for name in ("plain", "encoded"):
         (folder / f"{name}.safetensors").unlink(missing_ok=True)
 
 
@@ -121,17 +121,16 @@ async def write_open_round(folder: Path) -> dict:
 async def write_masked_round(folder: Path) -> dict:
     """Write a round whose masks are agreed, and in which only the first site has sent its update."""
     bench = begin_job(folder, aggregation=FedAvg(secure=True))
-    keys = (bytes([number]) * 32 for number in itertools.count(1))  # so that nobody takes them for real secrets
-    with mock.patch("secrets.token_bytes", side_effect=keys):
-        async with bench.running(), AsyncExitStack() as stack:
-            sites = [await stack.enter_async_context(Site(bench, name)) for name in SITES]
-            for site in sites:
-                await site.masking.wait(site.token, 1)
-            for site, value, cases in zip(sites, (0.5, 0.1, -0.2), (30, 9, 1), strict=True):
-                await site.submit(*await site.masked(value, cases, **filled(value)))
-                if site is sites[0]:
-                    copy_state(bench, folder)
-            return await model_of(bench, 1)
+    async with bench.running(), AsyncExitStack() as stack:
+        sites = [await stack.enter_async_context(Site(bench, name)) for name in SITES]
+        for site, value, cases in zip(sites, (0.5, 0.1, -0.2), (30, 9, 1), strict=True):
+            await site.train(value, cases)
+        uploads = [await site.masked() for site in sites]
+        for site, (header, data) in zip(sites, uploads, strict=True):
+            await site.submit(header, data, digest=hashlib.sha256(data).digest())
+            if site is sites[0]:
+                copy_state(bench, folder)
+        return await model_of(bench, 1)
 
 
 async def write_updates(folder: Path) -> dict:

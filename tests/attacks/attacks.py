@@ -6,31 +6,26 @@ To add one, write a function that returns its success, add it to `ATTACKS`, and 
 from __future__ import annotations
 
 import asyncio
-import json
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
 import numpy as np
 import torch
-from tests.unit.protocol.updates import encode_update
-from tests.unit.server.aggregator_bench import DAY, PLAN, Bench, ManualClock, SiteClient, update
+from tests.unit.protocol.secure_sums import exchange_shares, met_members
+from tests.unit.server.aggregator_bench import PLAN, Bench, ManualClock, SiteClient, update
 from torch import Tensor, nn
 from torch.nn.functional import cross_entropy
 
 from fedward_node.gateway.updates.filters import filter_update
-from fedward_node.gateway.updates.masking import Masking
 from fedward_node.trainer.programs.dp_sgd import DpSgd
-from fedward_protocol import secure_aggregation as secagg
-from fedward_protocol.job_token import JobToken
-from fedward_protocol.pki import Authority, Certificate, Identity
 from fedward_protocol.plan import (
     DifferentialPrivacy,
     FedAvg,
@@ -42,6 +37,8 @@ from fedward_protocol.plan import (
     Rounds,
     Training,
 )
+from fedward_protocol.secure_aggregation import UpdateVector
+from fedward_protocol.secure_sum.masks import Mask, apply_masks, combine
 from fedward_protocol.tensors import Layout, TensorFile, Values, read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import transfers
@@ -174,38 +171,23 @@ def colluding_hospitals(secure: bool = False, colluding: Sequence[str] = ("b", "
 
 
 def _unmask(update: Path, colluding: Sequence[str]) -> Weights:
-    """Mask an update of hospital a in a round of secure aggregation, and remove the masks that the attackers know."""
-    rounds, ranges = Rounds(count=1, quorum=5, deadline_s=60, grace_s=0), [0] * len(good_model())
-    changes = {"sites": HOSPITALS, "rounds": rounds, "aggregation": FedAvg(secure=True)}
-    plan, authority = PLAN.model_copy(update=changes), Authority.create(PLAN.federation, datetime.now(UTC))
-    gateways, tokens = {}, {}
-    for site in HOSPITALS:
-        credentials = authority.issue(Identity(plan.federation, "site", site), [], datetime.now(UTC), DAY)
-        gateways[site] = Masking(update.parent / site, partial(Certificate.parse, credentials))
-        tokens[site] = JobToken.model_construct(site=site, attempt=1, job=plan.job)
-    posts: list[dict[str, bytes]] = [{}]  # by step
-    for number in range(1, 6):
-        step = pb.MaskingStep(round=1, step=number, posts=posts[-1], exponents=ranges)
-        posts.append({site: asyncio.run(gateways[site].answer(tokens[site], plan, step)).data for site in HOSPITALS})
+    """Mask an update of hospital a in a secure sum, and remove the masks that the attackers know."""
+    plan = PLAN.model_copy(update={"sites": HOSPITALS, "aggregation": FedAvg(secure=True)})
+    members = met_members(HOSPITALS, threshold=5)
+    exchange_shares(members)
     plain = TensorFile(update)
-    masked = gateways["a"].mask(tokens["a"], plan, pb.UpdateHeader(round=1, samples=1), plain, plain.layout)
-    encode_update(update, masked, plain.layout, "fp32")
+    vector = UpdateVector(plan, plain.layout, 1, [0] * len(plain.layout.specs))
+    words = np.concatenate([piece.view("<u4") for piece in vector.encode(plain, 1, Mask(bytes(16)))])
+    members["a"].mask(words, 0)
 
-    # All hospitals have posted their shares of the seed of a's own mask, which is part of the sum.
-    shares = {place: pb.Shares.FromString(posts[5][site]).shares["a"] for place, site in enumerate(HOSPITALS[:5])}
-    context = secagg.round_context(plan, 1, 1)
-    masks = [secagg.Mask(secagg.derive(secagg.combine(shares), context), is_negative=True)]
-    public = {"a": pb.MaskingKeys.FromString(posts[1]["a"]).mask_key}
     for site in colluding:  # its mask with a cancels out a's mask with it
-        (state,) = (update.parent / site).rglob("1-1.json")
-        private = bytes.fromhex(json.loads(state.read_bytes())["mask_key"])
-        masks += secagg.pairwise(site, private, public, secagg.update_context(context, b"", ranges, is_adaptive=False))
-    masked = TensorFile(update)
-    numbers = secagg.FixedPoint(plan, masked.layout, ranges, is_adaptive=False)
-    words = {name: np.array(masked.read(name)).view(np.uint32) for name in good_model()}
-    for name in words:
-        secagg.apply_masks(masks, words[name], numbers.word(name, 0))
-    return {name: numbers.decode(name, words[name], samples=1) for name in words}
+        masks = members[site]._pairwise(b"vector")
+        apply_masks([masks[[other for other in HOSPITALS if other != site].index("a")]], words, 0)
+    # All hospitals have revealed their shares of the seed of a's own mask, which is part of the sum.
+    shares = {place: pb.Shares.FromString(members[site].reveal()).shares["a"] for place, site in enumerate(HOSPITALS)}
+    apply_masks([Mask.of_seed(combine(shares), is_negative=True)], words, 0)
+    total = SimpleNamespace(read=lambda offset, count, dtype: np.frombuffer(words, dtype, count, offset))
+    return {spec.name: vector.mean(total, 1, spec.name, 0, spec.size) for spec in plain.layout.specs}
 
 
 def membership_inference(privacy: DifferentialPrivacy | None = None) -> float:

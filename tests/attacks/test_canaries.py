@@ -14,7 +14,7 @@ from scipy import optimize, stats
 from tests.attacks.canaries import canary_window
 from tests.unit.imaging.classification.factories import classifier_plan
 from tests.unit.imaging.segmentation.factories import probe_plan
-from tests.unit.node.gateway.updates.secure_rounds import SAMPLES, SHARED, SITES, SIZE, Round
+from tests.unit.node.gateway.updates.secure_rounds import SAMPLES, SHARED, SITES, Round
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_imaging.classification import head
@@ -131,17 +131,12 @@ def test_dp_sgd_keeps_its_epsilon(fault):
 class CanaryRound(Round):
     """The only round of a job whose sites share the noise. South has the canaries."""
 
-    def __init__(self, folder, authority, fault):
-        super().__init__(folder, authority)
+    def __init__(self, folder, fault):
+        super().__init__(folder, size=COORDINATES)
         private = DifferentialPrivacy(target_epsilon=8, shared_noise=SharedNoise())
         training = Training(weight_cap=1024, optimizer=Optimizer(lr=1), differential_privacy=private)
         self.plan = SHARED.model_copy(update={"training": training})
         self.fault = fault
-
-    def token(self, site):
-        token = super().token(site)
-        token.required_filters = ()
-        return token
 
     def update_of(self, site):
         fit, noise = private_fit(self.plan, self.fault, CANARIES if site == "south" else 0, SAMPLES[site])
@@ -149,17 +144,15 @@ class CanaryRound(Round):
             noise.noise_multiplier /= 2
         tensors = head.first_head(COORDINATES, 1)
         fit.take_round(tensors, 1, self.plan)
-        return {"w": np.pad(tensors[MEAN], (0, SIZE - COORDINATES)), "b": np.zeros((3, 2), "f4")}
+        return {"w": tensors[MEAN], "b": np.zeros((3, 2), "f4")}
 
 
 @FAULTS
-async def test_shared_noise_keeps_its_epsilon_after_one_site_is_lost_and_one_colludes(tmp_path, hub, fault):
-    opened = CanaryRound(tmp_path / "sites", hub.authority, fault)
-    await opened.agree()
-    submitted = {site: opened.submit(site) for site in SITES if site != "east"}
-    await opened.unmask(submitted)
+async def test_shared_noise_keeps_its_epsilon_after_one_site_is_lost_and_one_colludes(tmp_path, fault):
+    round_ = CanaryRound(tmp_path, fault)
+    members = [site for site in SITES if site != "east"]
 
-    total = opened.mean(submitted)["w"] * sum(SAMPLES[site] for site in submitted)
-    unknown = total - SAMPLES["north"] * submitted["north"][0]["w"]
+    total = (await round_.mean(members))["w"] * sum(SAMPLES[site] for site in members)
+    unknown = total - SAMPLES["north"] * round_.updates["north"]["w"]
 
-    check_audit(unknown[:COORDINATES], PrivateSums(opened.plan).privacy_loss(1)["epsilon"], fault)
+    check_audit(unknown, PrivateSums(round_.plan).privacy_loss(1)["epsilon"], fault)

@@ -154,14 +154,16 @@ class Hub(FederationServicer):
             self.offsets.append(len(bytes_so_far))
             yield pb.UpdateReply(resume_from=len(bytes_so_far))
             count = 0
+            digest = header.digest
             async for part in parts:
+                digest = part.chunk.digest or digest  # that of a masked update comes last
                 assert part.chunk.offset == len(bytes_so_far)
                 bytes_so_far += part.chunk.data
                 count += 1
                 if count == self.fails_after:
                     self.fails_after = None
                     await context.abort(grpc.StatusCode.UNAVAILABLE, "died")
-            assert hashlib.sha256(bytes_so_far).digest() == header.digest
+            assert hashlib.sha256(bytes_so_far).digest() == digest
             self.complete[header.digest] = header
             self._changed.set()
         if self.receipts_lost:

@@ -360,6 +360,21 @@ async def test_a_trainer_killed_after_training_sends_the_stored_update(site, hub
     assert (again.trained, again.evaluated) == ([], 0)
 
 
+async def test_a_repaired_trainer_makes_a_rejected_update_again_and_only_once(site, hub, start, train):
+    trained = []
+    for rejections in (0, 1, 1):
+        hub.instruction = train()
+        hub.instruction.train.rejections = rejections
+        hub.headers.clear()
+        program = AddOne()
+        agent = start(site, program)
+        await hub.until(lambda: hub.headers)
+        await kill(agent)
+        trained.append(program.trained)
+
+    assert trained == [[1], [1], []]
+
+
 async def test_an_interrupted_download_is_resumed(site, hub, start, train):
     hub.fetch_fails_after = 2
     hub.instruction = train()

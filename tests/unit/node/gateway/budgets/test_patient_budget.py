@@ -119,9 +119,9 @@ async def test_a_ledger_that_is_rebuilt_from_the_log_has_the_same_total(site, le
     [({"attempt": 2}, 4), ({"repeat": 1}, 4), ({"repeat": 1, "charged_as": "empty"}, 2), ({}, 2)],
     ids=["trained in another attempt", "trained for another masking", "masked again", "sent again"],
 )
-def test_a_rebuilt_ledger_counts_each_update_that_did_not_fit_its_masks(tmp_path, second, epsilon):
+def test_a_rebuilt_ledger_counts_each_update_of_0_13_that_did_not_fit_its_masks(tmp_path, second, epsilon):
     first = {"dataset": "brats", "job_uid": "uid", "attempt": 1, "round": 1, "digest": "empty", "missing_bits": 3}
-    first |= {"reported_epsilon": 2, "reported_delta": 1e-5}
+    first |= {"masked_with": {}, "reported_epsilon": 2, "reported_delta": 1e-5}
     records = [{"event": "update", "facts": facts} for facts in (first, first | second)]
     rebuilt = Ledger(tmp_path / "rebuilt.db")
 

@@ -28,7 +28,7 @@ from fedward_protocol.plan import Model, Script
 from fedward_protocol.wire import federation_pb2 as pb
 
 NOT_TO_THE_TRAINER = {
-    "HubMessage.masking": "The gateway masks the updates, because the trainer is not trusted.",
+    "HubMessage.sum": "The gateway masks the updates, because the trainer is not trusted.",
     "Welcome.filtered": "Only the gateway has the hospital's filters.",
     "Finish.kept_files": "The hospital's policy decides which files are stored.",
 }
@@ -51,14 +51,13 @@ NOT_TO_THE_HUB = {
     "Estimate.patients": "It counts a small group, so that the gateway can apply minCases.",
     "Mistake.patients": "It counts a small group, so that the gateway can apply minCases.",
     "UpdateHeader.epsilon": "The gateway charges it to the hospital's ledger.",
+    "UpdateHeader.rejections": "The trainer stores it with the update, and the hub has sent it.",
     "UpdateHeader.delta": "The gateway charges it to the hospital's ledger.",
 }
 REPLACED_FOR_THE_HUB = {
     "Summaries.validation_revision": "The gateway counts the changes of the job's cohort.",
-    "SiteMessage.masking": "The gateway masks the updates.",
-    "UpdateHeader.masked_samples": "The gateway masks the updates.",
-    "UpdateHeader.masked_weight": "The gateway masks the updates.",
-    "UpdateHeader.masking": "The gateway masks the updates.",
+    "SiteMessage.sum": "The gateway masks the updates.",
+    "Chunk.digest": "Only the gateway has the digest of a masked update.",
     "UpdateHeader.release": "It describes what the gateway has done to the update.",
     "FetchModelRequest.header_only": "Only the gateway asks for a header, to check the size of an update.",
 }

@@ -114,12 +114,9 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
         "lesion_definition",
         "presence",
         "validation_revision",
-        "rounded_norm",
-        "missing_bits",
-        "needs_full_encoding",
     }  # recorded if there are any
     for rule in RULES.values():
-        if isinstance(rule, Audited):
+        if isinstance(rule, Audited) and rule.event != "ready":  # test_masked_rounds.py has that event
             assert set(rule.facts) - empty <= site.audit.of(rule.event)[0].keys()
     (record,) = site.audit.of("update")
     assert (record["seconds"], record["steps"], record["loss"]) == ([0, 0, 19610302], 40, 0.5)

@@ -1,11 +1,8 @@
 """A gateway states that its site has no findings only on the policy's terms, and never after one patient's change."""
 
 import pytest
-from tests.unit.node.factories import SITE
-from tests.unit.node.gateway.updates.secure_rounds import Connected, Round
 from tests.unit.node.scoring import new_job
 
-from fedward_node.gateway.updates.weight_sums import Standing
 from fedward_protocol.datasets.cohort import Changes, Cohort, Member
 from fedward_protocol.job_token import Budget, EvaluationLimits
 from fedward_protocol.plan import Evaluation, GaussianNoise, Median
@@ -85,14 +82,3 @@ async def test_the_first_update_fixes_it_for_a_program_without_a_cohort(site, ma
     assert not await is_stated(site, is_claimed=False)
     await site.submit(make_update())
     assert not await is_stated(site)
-
-
-async def test_a_weight_that_goes_to_another_site_is_audited(site, tmp_path):
-    rounds = Round(tmp_path, site.authority)
-    rounds.standings = {"south": Standing(900, has_no_findings=True)}
-    rounds.sites[SITE] = Connected(site.hub)
-    site.plan = rounds.plan
-    call = await site.connect()
-    await rounds.agree()
-    call.cancel()
-    assert [(record["round"], record["summed_by"]) for record in site.audit.of("weight")] == [(1, ["south"])]

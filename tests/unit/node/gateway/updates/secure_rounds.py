@@ -1,29 +1,28 @@
 """Simulate rounds of secure aggregation at five sites."""
 
+import asyncio
 import json
 import struct
+from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
-from types import SimpleNamespace
 
 import numpy as np
 from tests.unit.node.factories import DAY, FEDERATION, SITE, make_plan
-from tests.unit.protocol.updates import encode_update
 
+from fedward_node.gateway.updates import offers
 from fedward_node.gateway.updates.masking import Masking
-from fedward_protocol.pki import Certificate, Identity
+from fedward_node.gateway.updates.sum_records import SumRecords
+from fedward_protocol.files import digest_file
+from fedward_protocol.pki import Authority, Certificate, Identity
 from fedward_protocol.plan import DifferentialPrivacy, FedAvg, Model, Optimizer, Rounds, SharedNoise, Training
-from fedward_protocol.secure_aggregation import FULL, exponents
+from fedward_protocol.secure_aggregation import FULL, UpdateVector, exponents
+from fedward_protocol.secure_sum.total import Total, shares_for
 from fedward_protocol.tensors import TensorFile, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import events, state
-from fedward_server.unmasking import UnmaskedMean
 
-Step = pb.MaskingStep
+Step = pb.SumStep
 SITES = ("central", "east", SITE, "north", "south")
 SAMPLES = dict(zip(SITES, (77, 3, 20, 11, 900), strict=True))
-JOB = pb.JobRef(uid="uid-00000001", attempt=1)
-MODEL = b"m" * 32
 PLAN = make_plan().model_copy(
     update={
         "sites": SITES,
@@ -45,118 +44,204 @@ SHARED = PLAN.model_copy(
 )
 
 
-def write_model(path):
+def write_model(path, size):
     """Write a model whose tensors are in another order than those of its updates."""
-    specs = {"w": {"shape": [200_003], "data_offsets": [0, 800_012]}, "b": {"shape": [3, 2]}}
-    specs["b"]["data_offsets"] = [800_012, 800_036]
+    specs = {"w": {"shape": [size], "data_offsets": [0, 4 * size]}}
+    specs["b"] = {"shape": [3, 2], "data_offsets": [4 * size, 4 * size + 24]}
     header = json.dumps({name: {"dtype": "F32", **spec} for name, spec in specs.items()}).encode()
-    path.parent.mkdir(exist_ok=True)
-    values = np.linspace(-2, 2, 200_003, dtype="f4").tobytes() + bytes(24)
+    values = np.linspace(-2, 2, size, dtype="f4").tobytes() + bytes(24)
     path.write_bytes(struct.pack("<Q", len(header)) + header + values)
 
 
-def update_of(site):
-    """Return a site's update, the same each time."""
-    values = np.random.default_rng(SITES.index(site))
-    return {"w": values.normal(0, 0.1, 200_003).astype("f4"), "b": values.normal(0, 0.1, (3, 2)).astype("f4")}
+class LeftError(Exception):
+    """A site has left a sum. The arguments are the site and the step."""
 
 
 class Round:
-    """A round of five sites, and its hub; `posts` has what the sites' gateways posted, by step."""
+    """A round of five sites, with a hub that sends whatever a test sets.
 
-    def __init__(self, folder, authority):
-        self.plan, self.folder, self.authority, self.posts, self.ranges = PLAN, folder, authority, {}, {}
-        self.attempt = self.round = 1
-        self.encoding, self.repeat = Step.ADAPTIVE, 0
-        self.weights, self.reports = {}, {}
-        self.aliases = {}
-        self.compaction, self.compactions = FULL, {}
-        self.changes = None
-        self.standings = {}
-        self.sites = {site: Masking(folder / site, self.certify(site, self.authority)) for site in SITES}
+    Attributes:
+        changes: By site, tensors that replace those of its usual update.
+        training: By site, fields that replace those of its usual `Training`.
+        other_terms: By site, fields that replace those of the terms that the other sites get.
+        posts: What the sites have posted for the last sum, by step.
+    """
+
+    def __init__(self, folder, authority=None, plan=PLAN, size=2003):
+        folder.mkdir(exist_ok=True)
+        self.folder = folder
+        self.authority = authority or Authority.create(FEDERATION, datetime.now(UTC))
+        self.plan = plan
+        self.size = size
+        self.round = 1
         self.model = folder / "model.safetensors"
-        write_model(self.model)
-
-    def certify(self, site, authority):
-        credentials = authority.issue(Identity(FEDERATION, "site", site), [], datetime.now(UTC), DAY)
-        return lambda: Certificate.parse(credentials)
-
-    def token(self, site):
-        return SimpleNamespace(site=site, attempt=self.attempt, job=self.plan.job)
-
-    async def ask(self, site, step, posts=()):
-        ranges = self.ranges.get(site, exponents(TensorFile(self.model), self.plan)) if step == Step.MASK else ()
-        message = pb.MaskingStep(round=self.round, step=step, posts=dict(posts), exponents=ranges, repeat=self.repeat)
-        if step == Step.MASK:
-            message.encoding = self.encoding
-            if compaction := self.compactions.get(site, self.compaction):
-                message.compaction.CopyFrom(compaction.message())
-        message.aliases.extend(self.aliases.get(site, ()))
-        return (await self.sites[site].answer(self.token(site), self.plan, message, self.standings.get(site))).data
-
-    async def ask_all(self, step, sites, posts=()):
-        self.posts[step] = {site: await self.ask(site, step, posts) for site in sites}
-        return self.posts[step]
-
-    async def agree(self, sites=SITES):
-        """Run the steps before the updates."""
-        keys = await self.ask_all(Step.ADVERTISE_KEYS, sites)
-        shares = await self.ask_all(Step.SHARE_KEYS, sites, keys)
-        await self.ask_all(Step.MASK, sites, shares)
+        write_model(self.model, size)
+        self.ranges = None
+        self.compaction = FULL
+        self.model_norm = 0
+        self.changes = {}
+        self.training = {}
+        self.other_terms = {}
+        self.sites = {}
+        self.updates = {}
+        self.posts = {}
+        self.roster = pb.Roster()
+        self.id = b"0"
 
     def update_of(self, site):
-        return update_of(site)
+        values = np.random.default_rng(SITES.index(site))
+        usual = {"w": values.normal(0, 0.1, self.size).astype("f4"), "b": values.normal(0, 0.1, (3, 2)).astype("f4")}
+        return usual | self.changes.get(site, {})
 
-    def submit(self, site, model=MODEL):
-        """Return the site's update, and its masked file with the masked number of cases."""
-        path, update = self.folder / f"{site}.safetensors", self.update_of(site)
-        write_tensors(path, update)
-        header = pb.UpdateHeader(job=JOB, round=self.round, samples=SAMPLES[site], model_digest=model)
-        header.masking.repeat = self.repeat
-        plain = TensorFile(path)
-        masked = self.sites[site].mask(self.token(site), self.plan, header, plain, plain.layout)
-        encode_update(path, masked, plain.layout, "fp32")
-        self.weights[site], self.reports[site] = masked.weight, masked.report
-        return update, path, masked.samples
+    def train(self, *sites):
+        """Give each site a gateway that has just started, and that holds the site's update."""
+        header = pb.UpdateHeader(round=self.round, model_digest=digest_file(self.model).digest)
+        for site in sites or SITES:
+            path = self.folder / f"{site}.safetensors"
+            path.unlink(missing_ok=True)
+            self.updates[site] = self.update_of(site)
+            digest = write_tensors(path, self.updates[site]).digest
+            training = replace(offers.Training(SAMPLES[site], shares_weight=True), **self.training.get(site, {}))
+            layout = TensorFile(self.model).layout
+            offer = offers.Offer.measure(self.plan, header, layout, TensorFile(path), digest, training)
+            credentials = self.authority.issue(Identity(FEDERATION, "site", site), [], datetime.now(UTC), DAY)
+            certificate = Certificate.parse(credentials)
+            self.sites[site] = Masking(offer, SumRecords(self.folder / site), lambda own=certificate: own)
 
-    async def unmask(self, submitted):
-        digests = dict.fromkeys(submitted, b"d" * 32)
-        signatures = await self.ask_all(Step.CHECK_CONSISTENCY, submitted, digests)
-        await self.ask_all(Step.UNMASK, submitted, signatures)
+    def terms(self, site=None):
+        fields = {
+            "round": self.round,
+            "model_digest": digest_file(self.model).digest,
+            "exponents": self.ranges or exponents(TensorFile(self.model), self.plan),
+            "compaction": self.compaction.message(),
+            "model_norm": self.model_norm,
+            "roster": self.roster,
+        }
+        return pb.RoundTerms(**fields | self.other_terms.get(site, {}))
 
-    def unmasked(self, submitted):
-        rules = events.MASKING_RULES if self.encoding == Step.ADAPTIVE else events.MaskingRules.OWN_SHARES
-        is_compact = self.changes is not None
-        masking = state.Masking(0.0, rules=rules, repeat=self.repeat, changes=self.changes, tries_compaction=is_compact)
-        for step, posts in self.posts.items():
-            for site, data in posts.items():
-                masking = masking.add(events.MaskingPosted(at=0.0, site=site, step=step, data=data))
-        update = partial(SimpleNamespace, attempt=self.attempt, round=self.round)
-        reports = {site: report and report.message() for site, report in self.reports.items()}
-        arrived = [
-            (update(site=site, masked_samples=samples, masked_weight=self.weights[site], masking=reports[site]), path)
-            for site, (_, path, samples) in submitted.items()
-        ]
-        return UnmaskedMean(self.plan, masking, arrived, TensorFile(self.model), MODEL)
+    def step(self, site, step):
+        message = pb.SumStep(id=self.id, step=step)
+        if step in (Step.READY, Step.KEYS):
+            message.terms.CopyFrom(self.terms(site))
+        elif step == Step.SHARES:
+            message.posts.update(self.posts[Step.KEYS])
+        elif step == Step.MASK:
+            message.posts.update(shares_for(site, self.posts[Step.SHARES]))
+        return message
 
-    def mean(self, submitted):
-        mean = self.unmasked(submitted)
-        return {"w": mean.read("w", 0, 200_003), "b": mean.read("b", 0, 6).reshape(3, 2)}
+    async def ask(self, site, step):
+        if site not in self.sites:
+            self.train(site)
+        post = self.sites[site].answer(self.step(site, step))
+        if asyncio.iscoroutine(post):
+            post = await post
+        if post.is_out:
+            raise LeftError(site, step)
+        return post
 
-    async def sum(self, sites):
-        """Run the whole round, and return the sum of the sites' updates."""
-        await self.agree(sites)
-        submitted = {site: self.submit(site) for site in sites}
-        await self.unmask(submitted)
-        return self.mean(submitted)["w"] * sum(map(SAMPLES.get, sites))
+    async def ask_all(self, step, sites=None):
+        self.posts[step] = {site: (await self.ask(site, step)).data for site in sites or self.roster.members}
+
+    async def ready(self, site=SITE):
+        return (await self.ask(site, Step.READY)).ready
+
+    def name(self, members=SITES, abstaining=()):
+        """Name the members of a new sum."""
+        self.id = str(int(self.id) + 1).encode()
+        self.roster = pb.Roster(members=members, abstaining=abstaining)
+
+    async def agree(self, members=SITES, abstaining=(), until=Step.MASK):
+        """Run a new sum from the sites' reports up to a step."""
+        for site in members:
+            await self.ready(site)
+        self.name(members, abstaining)
+        for step in range(Step.KEYS, until + 1):
+            await self.ask_all(step)
+
+    def masked(self, site):
+        gateway = self.sites[site]
+        return np.frombuffer(b"".join(gateway.masked(gateway.sum)), np.uint8)
+
+    async def open(self, revealing=None):
+        """Open the sum, and return the weighted mean of each tensor. `weight` is then the sum of the weights."""
+        vectors = {site: self.masked(site) for site in self.roster.members}
+        await self.ask_all(Step.REVEAL, revealing)
+        total = Total(vectors, self.posts[Step.REVEAL], self.plan.rounds.quorum)
+        layout = TensorFile(self.model).layout
+        vector = UpdateVector(self.plan, layout, self.round, self.terms().exponents, self.compaction)
+        self.weight = vector.total_weight(total)
+        return {spec.name: vector.mean(total, self.weight, spec.name, 0, spec.size) for spec in layout.specs}
+
+    async def mean(self, members=SITES, abstaining=()):
+        await self.agree(members, abstaining)
+        return await self.open()
+
+    def plain_mean(self, name, sites=SITES):
+        updates = [self.updates[site][name].ravel() for site in sites]
+        return np.average(updates, axis=0, weights=[SAMPLES[site] for site in sites])
+
+
+async def leaving(steps):
+    """Return the site that leaves a sum during these steps, and the step; None if all sites stay."""
+    try:
+        await steps
+    except LeftError as error:
+        return error.args
+    return None
 
 
 class Connected:
-    """The gateway of a connected trainer, which answers over the wire."""
+    """The real gateway of `site` as a member of a `Round`. It answers over the wire."""
 
-    def __init__(self, hub):
-        self.hub = hub
+    def __init__(self, site, round_):
+        self.site = site
+        self.hub = site.hub
+        self.round = round_
+        self.sum = None
+        self._calls = []
+        site.plan = round_.plan
+        round_.sites[SITE] = self
+        self.hub.models[digest_file(round_.model).digest] = round_.model.read_bytes()
 
-    async def answer(self, _token, _plan, step, _standing):
-        self.hub.send(pb.HubMessage(masking=step))
-        return await self.hub.receive("masking")
+    async def attend(self, attempt=1):
+        """Connect a trainer, and return the hello that the hub receives."""
+        self.attempt = attempt
+        self.job = pb.JobRef(uid=self.site.plan.job.uid, attempt=attempt)
+        self.stream = await self.site.connect(self.site.hello(job=self.job), attempt=attempt)
+        self._calls.append(self.stream)
+        return await self.hub.receive("hello")
+
+    def submit(self, **fields):
+        """Begin to submit the site's update as a trainer does, and return the task that ends with the reply."""
+        self.path = self.round.folder / f"submitted-{len(self._calls)}"
+        self.round.updates[SITE] = self.round.update_of(SITE)
+        written = write_tensors(self.path, self.round.updates[SITE])
+        self.header = pb.UpdateHeader(
+            job=self.job,
+            site=SITE,
+            round=self.round.round,
+            digest=written.digest,
+            nbytes=written.nbytes,
+            model_digest=digest_file(self.round.model).digest,
+            samples=SAMPLES[SITE],
+            report=pb.UpdateReport(train_loss=10 / 27, steps=27),
+        )
+        self.header.MergeFrom(pb.UpdateHeader(**fields))
+        self._calls.append(asyncio.create_task(self.site.submit(self, self.header, attempt=self.attempt)))
+        return self._calls[-1]
+
+    async def disconnect(self):
+        for call in self._calls:
+            call.cancel()
+        await asyncio.gather(*(call for call in self._calls if isinstance(call, asyncio.Task)), return_exceptions=True)
+
+    async def answer(self, step):
+        self.hub.send(pb.HubMessage(sum=step))
+        if step.step != Step.MASK:
+            return await self.hub.receive("sum")
+        self.sum = step.id
+        await self.hub.until(lambda: step.id in self.hub.complete)
+        return pb.SumPost()
+
+    def masked(self, sum_id):
+        return [self.hub.stored[sum_id]]

@@ -14,9 +14,7 @@ NOISE = GaussianNoise(name="gaussianNoise", max_norm=1.0, multiplier=2.0)
 
 def release(folder, tensors, filters, encoding="fp32", **settings):
     _, _, model = pack(folder, tensors)
-    made = filter_update(
-        folder / "packed", model, filters, encoding, folder / "out", bytes(32), None, Model(**settings)
-    )
+    made = filter_update(folder / "packed", model, filters, encoding, folder / "out", bytes(32), Model(**settings))
     update = open_update(folder / "out", model, encoding)
     return made, {name: update.read(name, 0, SIZE).copy() for name in tensors}
 
