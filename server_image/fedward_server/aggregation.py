@@ -382,6 +382,8 @@ def aggregate_round(
             model from these updates.
         OSError: a file cannot be read.
     """
+    if not arrived:
+        return _keep_model(state, round_number, models)
     plan = state.plan
     model = TensorFile(models.path(round_number - 1))
     trained = trained_tensors(model.layout, plan)
@@ -391,9 +393,7 @@ def aggregate_round(
     refused = {site for site, measure in measures.items() if measure.is_refused}
 
     mean = None
-    if not arrived:  # a void round
-        updates = [Update("", Without(model, model.layout.offsets), 1.0)]
-    elif state.masking is not None:
+    if state.masking is not None:
         # Secure aggregation reveals only the weighted mean, which stands in for all updates.
         mean = UnmaskedMean(state, {update.site: path for update, path in arrived}, model)
         updates = [Update("", mean, 1.0)]
@@ -411,7 +411,7 @@ def aggregate_round(
     if isinstance(rule, FedAvgM):
         rule = rule.in_round(round_number, plan.rounds.count)  # applies the schedule of its learning rate
     moments = []
-    if round_number > 1:
+    if state.is_trained:
         moments = [TensorFile(path) for path in models.moment_paths(round_number - 1, moment_count)]
 
     directions = Directions(model.layout, trained, sorted(update.site for update in updates))
@@ -424,10 +424,17 @@ def aggregate_round(
         moments_out=models.moment_paths(round_number, moment_count),
         witness=directions.take if measures else None,
     )
-    if state.masking is not None and state.closed is not None:
-        total_weight, changes = (mean.weight, mean.changes()) if mean else (state.total_weight, state.changes)
-        return replace(made, measures=dict(state.closed.refused), total_weight=total_weight, changes=changes)
+    if mean is not None and state.closed is not None:
+        return replace(made, measures=dict(state.closed.refused), total_weight=mean.weight, changes=mean.changes())
     return replace(made, measures=directions.add_to(measures, made.shares))
+
+
+def _keep_model(state: JobState, round_number: int, models: Models) -> Aggregated:
+    """End a void round. An update of zeros would not do, because the optimiser's momentum would move the model."""
+    assert state.closed is not None, "the round has closed"
+    moment_count = len(initial_moments(state.plan.aggregation)) if state.is_trained else 0
+    model = models.carry_over(round_number, moment_count)
+    return Aggregated(model, {}, dict(state.closed.refused), state.total_weight, state.changes)
 
 
 def _open_weighted(update: UpdateArrived, path: Path, layout: Layout, plan: Plan) -> Update:

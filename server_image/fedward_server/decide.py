@@ -239,9 +239,9 @@ def round_counts_from(state: JobState, away: Mapping[str, float], advanced: Mapp
 def _spent_sites(state: JobState, *, waits_for_repair: bool) -> tuple[str, ...]:
     """Return the sites whose privacy budget is spent, if the open round cannot close without them.
 
-    The result is empty in the first round, because there is no trained model yet.
+    The result is empty while there is no trained model.
     """
-    if state.phase is not Phase.TRAINING or state.round == 1:
+    if state.phase is not Phase.TRAINING or not state.is_trained:
         return ()
     spent = []
     for site in state.expected_sites:
@@ -357,6 +357,8 @@ def _decide_sum(state: JobState, masking: Masking, away: Mapping[str, float], no
 
     # A member is given up only if the other sites can make a sum without it.
     awaited = owing or members & away.keys()
+    if rosters.roster_to_repeat(state, masking.ready) is not None:
+        awaited &= away.keys()  # the next sum would need a slow member just as well
     deadline = max(state.opened_at, masking.sum.at) + rounds.deadline_s + rounds.grace_s
     given_up_at = {site: min(away.get(site, deadline) + rounds.grace_s, deadline) for site in awaited}
     given_up = {site for site, at in given_up_at.items() if at <= now}

@@ -414,14 +414,16 @@ class History:
         self._closed: events.RoundClosed | None = None
         self._digest = b""
 
-    def add(self, event: events.AnyEvent) -> Iterator[pb.Observation]:
+    def add(self, event: events.AnyEvent) -> Iterator[pb.Observation]:  # noqa: C901 - one case for each kind of event
         """Process the journal's next event, and yield any messages for observers that are complete with it."""
         match event:
             case events.AttemptStarted(at=at):
                 if self._closed is None:
                     self._opened_at, self._arrivals = at, {}
-            case events.TrainingStarted(at=at):
+            case events.TrainingStarted(at=at) | events.UpgradeEnded(at=at):
                 self._opened_at = at
+            case events.SumVoided():
+                self._closed = None
             case events.UpdateArrived():
                 self._arrivals[event.site] = event
             case events.RoundClosed():

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from fedward_protocol.files import digest_file, refusing_when_full, replacing
+from fedward_protocol.files import FileDigest, digest_file, refusing_when_full, replacing
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import write_termination_message
 from fedward_protocol.reasons import Reason, RefusedError
@@ -47,10 +47,21 @@ class Models:
         if odd or not layout.specs:
             raise RefusedError(Reason.MALFORMED, f"the initial model holds tensors that are not F32: {odd[:3]}")
         path = self.path(0)
-        with refusing_when_full(), initial.open("rb") as source, replacing(path) as file:
-            shutil.copyfileobj(source, file)
+        _copy(initial, path)
         digest = digest_file(path)
         return Model(round=0, digest=digest.digest, nbytes=digest.nbytes)
+
+    def carry_over(self, round_number: int, moment_count: int) -> FileDigest:
+        """Copy the previous round's model and moments as those of this round, and return the model's digest.
+
+        Raises:
+            RefusedError: STORAGE_FULL.
+        """
+        before = self.moment_paths(round_number - 1, moment_count)
+        for source, path in zip(before, self.moment_paths(round_number, moment_count), strict=True):
+            _copy(source, path)
+        _copy(self.path(round_number - 1), self.path(round_number))
+        return digest_file(self.path(round_number))
 
     def keep(self, kept: Collection[Model], latest: int) -> None:
         """Delete all models but `kept`, and all optimiser moments but those of round `latest` and the one before."""
@@ -59,6 +70,11 @@ class Models:
         for path in self._root.iterdir():
             if path.name not in names and not path.name.startswith(moments):
                 path.unlink(missing_ok=True)
+
+
+def _copy(source: Path, path: Path) -> None:
+    with refusing_when_full(), source.open("rb") as original, replacing(path) as file:
+        shutil.copyfileobj(original, file)
 
 
 REFUSED = 4

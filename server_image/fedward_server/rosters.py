@@ -91,7 +91,7 @@ def begin_sum(
     sound = [ready[site] for site in members if site not in roster.abstaining]
     stopped = {site: measure for site, measure in refused.items() if site not in roster.abstaining}
     if not repeated and not has_quorum([each.site for each in sound], FEWEST_SUMMANDS, state.sites_without_findings):
-        is_last_chance = state.round == state.last_round and len(state.void_rounds) == state.round - 1
+        is_last_chance = state.round == state.last_round and not state.is_trained
         if state.round - 1 not in state.void_rounds and not is_last_chance:
             why = "too few updates are sound"
             return events.RoundClosed(

@@ -54,6 +54,7 @@ class Candidate:
         scored: The sites whose reports have a score.
         score: The plan's metric over these sites.
         beaten_round: The round of the latest model that has lost to this one by its score.
+        void_rounds: How many rounds in a row, up to its own, have left the model as it was.
     """
 
     model: events.Model
@@ -63,10 +64,16 @@ class Candidate:
     scored: frozenset[str] = frozenset()
     score: float | None = None
     beaten_round: int = 0
+    void_rounds: int = 0
 
     @property
     def round(self) -> int:
         return self.model.round
+
+    @property
+    def trained_round(self) -> int:
+        """The round that made the model's weights."""
+        return self.round - self.void_rounds
 
     @property
     def sites(self) -> ModelSites:
@@ -88,7 +95,7 @@ class Candidate:
         for site, last_round in self.last_rounds.items():
             if not self.lacks(site):
                 continue
-            if last_round == 0 or self.round - last_round > _FEW_ROUNDS:
+            if last_round == 0 or self.trained_round - last_round > _FEW_ROUNDS:
                 forgotten.add(site)
         return frozenset(forgotten)
 
@@ -98,7 +105,7 @@ class Candidate:
 
     def lacks(self, site: str) -> bool:
         """Return whether the model was made in a round without this training site."""
-        return self.last_rounds.get(site, self.round) < self.round
+        return self.last_rounds.get(site, self.round) < self.trained_round
 
     def with_reports(self, reports: Mapping[str, Evaluated], plan: Plan) -> Candidate:
         """Return a copy that has these validations, in the plan's order so that every replay gives the same sums."""
@@ -187,16 +194,16 @@ class Terms:
         """Return the best of the trained models that have other sites than `best`."""
         if self.plan.model.local:
             return None  # the sites would no longer have its local layers
-        others = [model for model in candidates if model.round > 0 and model.forgotten != best.forgotten]
+        others = [model for model in candidates if model.trained_round > 0 and model.forgotten != best.forgotten]
         if not others:
             return None
         return reduce(self.prefer, _oldest_first(others))
 
     def _compare_sites(self, older: Candidate, newer: Candidate) -> Verdict | None:
         """Compare two models by how many of the present sites they lack; return None if that does not decide."""
-        if older.round == 0 and self.plan.model.initial is None:
+        if older.trained_round == 0 and self.plan.model.initial is None:
             return None  # untrained weights are fitted to no site, and must not displace a trained model for that
-        if older.round == 0:
+        if older.trained_round == 0:
             # No round has made the weights of `model.initial`, so they lack the sites that have not validated them.
             older_lacks = len(self.present - older.reports.keys())
         else:
@@ -331,6 +338,8 @@ class Selection:
                 attendance[site] = Attendance(attendance[site].rounds + 1, number)
         last_rounds = {site: attended.last for site, attended in attendance.items()}
         latest = Candidate(made.model, last_rounds, refused)
+        if not counted and self.latest is not None:
+            latest = replace(self.latest, model=made.model, void_rounds=self.latest.void_rounds + 1)
         forgotten = {sites: last for sites, last in self.recently_forgotten.items() if not is_outdated(last, number)}
         forgotten[latest.forgotten] = number
         updated = replace(self, attendance=attendance, recently_forgotten=forgotten, latest=latest)
@@ -350,7 +359,7 @@ class Selection:
 
     def _choose_finalist(self, latest: Candidate, terms: Terms) -> Candidate:
         """Return the latest model, unless it lacks more sites than the finalist so far."""
-        if not self.compares_sites or self.finalist is None or self.finalist.round == 0:
+        if not self.compares_sites or self.finalist is None or self.finalist.trained_round == 0:
             return latest
         # Training can also end early, just after a site has missed a round.
         recent = set()
@@ -388,7 +397,7 @@ class Selection:
         kept = [candidate for candidate in (self.best, self.reserve) if candidate is not None]
         earlier_reports = next((candidate.reports for candidate in kept if candidate.round == validated.round), {})
         new = validated.with_reports({**earlier_reports, **reports}, plan)
-        if self.rules >= events.SelectionRules.TRAINED and is_untrained(plan, new.round):
+        if self.rules >= events.SelectionRules.TRAINED and is_untrained(plan, new.trained_round):
             return self
         if new.score is None or self.latest is None:
             return self
@@ -406,7 +415,7 @@ class Selection:
 
         best = terms.prefer(*_oldest_first((holder, new)))
         verdict = terms.compare(holder, new)
-        if holder.round > 0 and self._yields_to_finalist(new, self._terms(plan.rounds.count, plan, revoked)):
+        if holder.trained_round > 0 and self._yields_to_finalist(new, self._terms(plan.rounds.count, plan, revoked)):
             best = holder
             verdict = Verdict.LACKING
 

@@ -223,6 +223,11 @@ class JobState:
         return chosen.sites if chosen else ModelSites()
 
     @property
+    def is_trained(self) -> bool:
+        """Whether any round has ended that was not void."""
+        return self.latest is not None and self.latest.round > len(self.void_rounds)
+
+    @property
     def awaits_samples(self) -> bool:
         """Whether the sites still score their samples, and not all their validation patients."""
         return self.plan.compares_on_samples and not self.are_samples_compared

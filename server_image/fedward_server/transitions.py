@@ -328,8 +328,8 @@ def _with_contributions(state: JobState, made: events.ModelMade, counted: Collec
 def _time_round(state: JobState, closed: events.RoundClosed, now: float) -> JobState:
     """Add the times of the round whose model is made `now`."""
     updates = state.arrivals.values()
-    if not updates:
-        return state
+    if not updates:  # a void round has no transfers, so it does not show the job's pace
+        return replace(state, closed_rounds_s=state.closed_rounds_s + max(0.0, now - state.opened_at))
     last_arrival = max(updates, key=lambda update: update.at)
     slowest_update = max(updates, key=lambda update: update.own_end)
     slowest = slowest_update.site
