@@ -1,13 +1,14 @@
 """An aggregator continues from the journals, models and updates of every release."""
 
-from contextlib import AsyncExitStack
+import json
+import sqlite3
+from contextlib import AsyncExitStack, closing
 
-import numpy as np
 import pytest
 from safetensors.numpy import load_file
 from tests.stored import frozen
 from tests.unit.server.aggregator_bench import SITES, Bench, ManualClock, SiteClient
-from tests.unit.server.masking_sites import Site
+from tests.unit.server.masking_sites import Site, Step
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_protocol.encodings.patches import apply_patches
@@ -15,6 +16,7 @@ from fedward_protocol.encodings.updates import check_finite, largest_update_nbyt
 from fedward_protocol.plan import Plan
 from fedward_protocol.tensors import TensorFile
 from fedward_server.journal import read_events
+from fedward_server.transitions import replay
 
 
 def replayed(name, folder):
@@ -74,20 +76,78 @@ async def test_an_open_round_keeps_its_updates_and_its_momentum(release, tmp_pat
         assert model[name] == frozen.expected(tmp_path)[name]
 
 
+async def finish_masked_round(bench, attempt=1):
+    """Let upgraded gateways send the updates of the samples' first round, and return its model."""
+    async with bench.running(attempt), AsyncExitStack() as stack:
+        sites = [await stack.enter_async_context(Site(bench, name)) for name in SITES]
+        for site, value, cases in zip(sites, (0.5, 0.1, -0.2), (30, 9, 1), strict=True):
+            await site.train(value, cases)
+        for site in sites:
+            await site.upload()
+        return await model_of(bench, 1)
+
+
+def assert_is_mean(model, folder):
+    """Compare with the exact mean, and with the sample's release, whose words may have been coarser."""
+    initial = load_file(folder / "initial.safetensors")
+    for name, expected in frozen.expected(folder).items():
+        assert model[name] == pytest.approx(initial[name] + (0.5 * 30 + 0.1 * 9 - 0.2 * 1) / 40, abs=1e-5)
+        assert model[name] == pytest.approx(expected, abs=1e-4)
+
+
 @pytest.mark.parametrize("release", frozen.samples("masked-round"))
 async def test_a_masked_round_goes_on_after_the_aggregator_and_the_gateways_are_upgraded(release, tmp_path):
-    bench = aggregator_of("masked-round", release, tmp_path)
-    expected = frozen.expected(tmp_path)
+    assert_is_mean(await finish_masked_round(aggregator_of("masked-round", release, tmp_path)), tmp_path)
 
-    async with bench.running(), AsyncExitStack() as stack:
-        _, *owing = [await stack.enter_async_context(Site(bench, name)) for name in SITES]
-        for site, value, cases in zip(owing, (0.1, -0.2), (9, 1), strict=True):
-            update = {name: np.full(3, value, "f4") for name in expected}
-            await site.submit(*await site.masked(value, cases, **update))
-        model = await model_of(bench, 1)
 
-    assert model == expected
-    assert model["conv.bias"] == pytest.approx([(0.5 * 30 + 0.1 * 9 - 0.2 * 1) / 40] * 3, abs=1e-5)
+def continued_by_0_13(folder, steps):
+    """Append the rows that 0.13 wrote in these steps to a copy of its sample, which has only the update of east."""
+    with closing(sqlite3.connect(folder / "journal.db", isolation_level=None)) as journal:
+        stored = [json.loads(text) for (text,) in journal.execute("SELECT event FROM events")]
+        started = stored[0]
+        arrived = stored[-1]
+        model = {"round": 1, "digest": "11" * 32, "nbytes": 320}
+        counted = dict.fromkeys(SITES, arrived["digest"])
+        rows = {
+            "updates": [arrived | {"site": site} for site in SITES],
+            "repeat": [{"kind": "MaskingRepeated", "round": 1, "missing_bits": {"conv.bias": 4}}],
+            "close": [{"kind": "RoundClosed", "round": 1, "counted": counted, "missing": [], "why": ""}],
+            "unmask": [{"kind": "MaskingPosted", "site": "east", "step": 5, "data": "00"}],
+            "fail": [{"kind": "JobFailed", "reason": "MasksLost", "message": ""}],
+            "attempt": [started | {"attempt": 2}],
+            "model": [{"kind": "ModelMade", "model": model, "seconds": 0, "shares": {}, "rules": 4}],
+        }
+        for row in (row for step in steps.split() for row in rows[step]):
+            journal.execute("INSERT INTO events (event) VALUES (?)", (json.dumps({"at": 1000.0} | row),))
+
+
+@pytest.mark.parametrize(
+    ("steps", "attempt"),
+    [
+        ("updates repeat", 1),
+        ("updates close unmask", 1),
+        ("updates close unmask", 2),
+        ("updates close unmask attempt", 2),
+        ("updates close unmask fail", 2),
+        ("updates close attempt updates close", 2),
+    ],
+)
+async def test_a_round_that_0_13_had_not_unmasked_is_summed_again(steps, attempt, tmp_path):
+    bench = aggregator_of("masked-round", "0.13.0", tmp_path)
+    continued_by_0_13(tmp_path, steps)
+
+    assert_is_mean(await finish_masked_round(bench, attempt), tmp_path)
+
+
+@pytest.mark.parametrize("steps", ["", "updates repeat", "updates close unmask attempt"])
+def test_a_masked_round_that_0_13_has_completed_is_kept(steps, tmp_path):
+    plan = aggregator_of("masked-round", "0.13.0", tmp_path).plan
+    continued_by_0_13(tmp_path, f"{steps} updates close unmask model")
+
+    state = replay(plan, read_events(tmp_path / "journal.db"))
+
+    assert (state.latest.round, state.round, state.best_sites.trained) == (1, 2, SITES)
+    assert (state.sum_step, state.arrivals) == (Step.READY, {})
 
 
 @pytest.mark.parametrize("release", frozen.samples("update"))

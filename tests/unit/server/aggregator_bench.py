@@ -220,8 +220,11 @@ class SiteClient:
         }
         return pb.UpdateHeader(**(facts | changes))
 
-    async def submit(self, header, data, stop_after=None):
-        """Send an update; return its receipt or refusal, or the offset when `stop_after` bytes were sent."""
+    async def submit(self, header, data, stop_after=None, digest=None):
+        """Send an update; return its receipt or refusal, or the offset when `stop_after` bytes were sent.
+
+        A masked update ends with its `digest`.
+        """
         call = self.stub.SubmitUpdate()
         await call.write(pb.UpdatePart(header=header))
         reply = await call.read()
@@ -232,6 +235,8 @@ class SiteClient:
         for start in range(offset, end, 1 << 20):
             chunk = pb.Chunk(offset=start, data=data[start : min(end, start + (1 << 20))])
             await call.write(pb.UpdatePart(chunk=chunk))
+        if digest is not None:
+            await call.write(pb.UpdatePart(chunk=pb.Chunk(offset=end, digest=digest)))
         await call.done_writing()
         final = await call.read()
         return offset if final is grpc.aio.EOF else final

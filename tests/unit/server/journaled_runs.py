@@ -6,8 +6,9 @@ from fedward_protocol.plan import Evaluation, Rounds
 from fedward_protocol.reasons import Reason
 from fedward_server import events
 from fedward_server.decide import Aggregate, Record, Wait, decide
-from fedward_server.messages import instruction_for, masking_step
+from fedward_server.messages import instruction_for
 from fedward_server.state import Phase, Step
+from fedward_server.sum_steps import is_asked
 from fedward_server.transitions import apply, begin, replay
 
 SITES = ("a", "b", "c", "d")
@@ -33,7 +34,8 @@ class Run:
         self.plan = plan
         self.history = []
         self.state = begin(plan)
-        self.away = dict.fromkeys(SITES, self.now)
+        self.away = dict.fromkeys(plan.sites, self.now)
+        self.trained = {}
         self.record(events.AttemptStarted(at=self.now, attempt=1, plan=self.plan.digest()))
         self.record(events.ModelMade(at=self.now, model=model(0), seconds=0, shares={}))
 
@@ -46,28 +48,40 @@ class Run:
 
     def settle(self):
         """Apply decisions until there is nothing left to do."""
-        for _ in range(20):
+        for _ in range(40):
             match decide(self.state, self.away, self.now):
                 case Record(event):
                     self.record(event)
-                    if isinstance(event, events.JobFailed) and event.reason is Reason.MASKS_LOST:
-                        self.start_attempt()  # as the hub's operator does
                 case Aggregate(closed):
                     shares = dict.fromkeys(closed.counted, 1 / len(closed.counted))
                     self.record(events.ModelMade(at=self.now, model=model(closed.round), seconds=1, shares=shares))
                 case Wait():
                     if not self.answer():
                         return
-        raise AssertionError("more than 20 decisions without waiting")
+        raise AssertionError("more than 40 decisions without waiting")
 
     def answer(self):
         """Answer the open step of secure aggregation for all connected sites; return whether there was one."""
-        asked = [name for name in SITES if name not in self.away and masking_step(self.state, name, ())]
-        if not asked or self.state.masking.step == Step.MASK:
-            return False
+        state = self.state
+        step = state.sum_step
+        asked = [name for name in self.plan.sites if name not in self.away and is_asked(state, name)]
+        if step == Step.READY:
+            asked = [name for name in asked if (name, state.attempt, state.round) in self.trained]
         for name in asked:
-            self.record(events.MaskingPosted(at=self.now, site=name, step=self.state.masking.step, data=b""))
-        return True
+            if step == Step.READY:
+                self.record(events.UpdateReady(at=self.now, site=name))
+            elif step == Step.MASK:
+                self.record(self.update(name, self.trained[name, state.attempt, state.round]))
+            else:
+                self.record(events.SumPosted(at=self.now, site=name, step=step, data=b""))
+        return bool(asked)
+
+    def submit(self, name, metrics=None):
+        """Send a site's update or, with secure aggregation, leave it at the gateway until the aggregator asks."""
+        if self.state.masking is None:
+            self.record(self.update(name, metrics))
+        else:
+            self.trained[name, self.state.attempt, self.state.round] = metrics
 
     def perform(self, step, what):  # noqa: C901 - one case for each kind of step
         if what in self.state.dismissed_sites:
@@ -80,8 +94,7 @@ class Run:
         elif step == "disconnect":
             self.away.setdefault(what, self.now)
         elif step == "submit" and instruction_for(self.state, what).HasField("train"):
-            if self.state.masking is None or self.state.masking.step == Step.MASK:
-                self.record(self.update(what))
+            self.submit(what)
         elif step == "evaluate" and self.state.phase is Phase.EVALUATING and what not in self.state.evaluations:
             self.record(
                 events.SiteEvaluated(at=self.now, site=what, round=self.state.round, metrics=dice(0.5), seconds=1)
@@ -97,7 +110,7 @@ class Run:
             self.start_attempt()
         elif step == "restart":
             self.state = replay(self.plan, [events.from_json(events.to_json(event)) for event in self.history])
-            self.away = dict.fromkeys(SITES, self.now)
+            self.away = dict.fromkeys(self.plan.sites, self.now)
         self.settle()
 
     def update(self, name, metrics=None):

@@ -1,87 +1,123 @@
-"""A site for the aggregator's bench that takes part in secure aggregation."""
+"""The rules of a site's gateway in secure aggregation, and a site that follows them at the aggregator's bench."""
 
 import asyncio
-from functools import partial
-from types import SimpleNamespace
+import hashlib
+from datetime import UTC, datetime
 
-from tests.unit.protocol.updates import encode_update
-from tests.unit.server.aggregator_bench import DAY, FEDERATION, REF, SiteClient, update
+import numpy as np
+from tests.unit.server.aggregator_bench import DAY, FEDERATION, SiteClient
 
-from fedward_node.gateway.updates.filters import filter_update
 from fedward_node.gateway.updates.masking import Masking
-from fedward_protocol.encodings.updates import write_update
+from fedward_node.gateway.updates.offers import Offer, Training, check_terms
+from fedward_node.gateway.updates.sum_records import SumRecords
 from fedward_protocol.pki import Certificate, Identity
-from fedward_protocol.tensors import Layout, TensorFile, write_tensors
+from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
+
+Step = pb.SumStep
+
+
+class Arrays(dict):
+    """An update in memory."""
+
+    def read(self, name, start, stop):
+        return np.array(self[name], "f4").ravel()[start:stop]
+
+
+class Gateway:
+    """Holds one update at a time, and has its record of sums in `folder`."""
+
+    def __init__(self, plan, authority, name, folder):
+        self.plan = plan
+        self.name = name
+        issued = authority.issue(Identity(FEDERATION, "site", name), [], datetime.now(UTC), DAY)
+        self.certificate = Certificate.parse(issued)
+        self.records = SumRecords(folder)
+        self.masking = None
+
+    def hold(self, train, layout, tensors, samples, *, has_no_findings=False):
+        header = pb.UpdateHeader(round=train.round, model_digest=train.model.digest)
+        digest = hashlib.sha256(b"".join(tensors[name].tobytes() for name in sorted(tensors))).digest()
+        training = Training(samples, steps=1, shares_weight=True, has_no_findings=has_no_findings)
+        offer = Offer.measure(self.plan, header, layout, Arrays(tensors), digest, training)
+        self.masking = Masking(offer, self.records, lambda: self.certificate)
+
+    def can_answer(self, step):
+        return step.step != Step.READY or (self.masking is not None and self.masking.is_for(step.terms))
+
+    def answer(self, step):
+        check_terms(self.plan, step.terms, has_required_filters=False)
+        if self.masking is None:
+            return pb.SumPost(id=step.id, step=step.step, is_out=True)
+        return self.masking.answer(step)
+
+    def masked(self, attempt=1):
+        """Return the header and the bytes of the update, masked for the sum that the site has joined."""
+        offer = self.masking.offer
+        data = b"".join(self.masking.masked(self.masking.sum))
+        header = pb.UpdateHeader(
+            job=pb.JobRef(uid=self.plan.job.uid, attempt=attempt),
+            site=self.name,
+            round=offer.round,
+            model_digest=offer.model_digest,
+            digest=self.masking.sum.id,
+            nbytes=len(data),
+        )
+        return header, data
 
 
 class Site(SiteClient):
-    """A site whose gateway answers the steps of secure aggregation."""
+    """A site that answers the steps of secure aggregation by itself. The test trains and uploads for it."""
 
-    def __init__(self, bench, name):
+    def __init__(self, bench, name, gateway=None):
         super().__init__(bench, name)
-        credentials = bench.authority.issue(Identity(FEDERATION, "site", name), [], bench.now, DAY)
-        self.masking = Masking(bench.folder / name, lambda: Certificate.parse(credentials))
-        self.token = SimpleNamespace(site=name, attempt=1, job=bench.plan.job)
+        self.gateway = gateway or Gateway(bench.plan, bench.authority, name, bench.folder / name)
         self.instructions = asyncio.Queue()
+        self._uploads = asyncio.Queue()
+        self._held = asyncio.Event()
 
     async def __aenter__(self):
-        await self.attend(cases=0)
-        self.answering = asyncio.create_task(self.answer())
+        await self.attend(cases=0, attempt=self.bench.job.state.attempt)
+        self._following = asyncio.create_task(self._follow())
         return self
 
     async def __aexit__(self, *_):
-        self.answering.cancel()
+        self._following.cancel()
         await self.channel.close()
 
-    async def answer(self):
+    async def _follow(self):
         while isinstance(message := await self.stream.read(), pb.HubMessage):
-            if message.HasField("masking"):
-                post = await self.masking.answer(self.token, self.bench.plan, message.masking)
-                await self.stream.write(pb.SiteMessage(masking=post))
+            if message.HasField("sum"):
+                await self._answer(message.sum)
             elif not message.HasField("heartbeat"):
                 self.instructions.put_nowait(message)
+
+    async def _answer(self, step):
+        while not self.gateway.can_answer(step):
+            self._held.clear()
+            await self._held.wait()
+        post = self.gateway.answer(step)
+        if step.step == Step.MASK and not post.is_out:
+            self._uploads.put_nowait(self.gateway.masked(self.bench.job.state.attempt))
+        else:
+            await self.stream.write(pb.SiteMessage(sum=post))
 
     async def instruction(self, kind):
         while (message := await self.instructions.get()).WhichOneof("body") != kind:
             pass
         return getattr(message, kind)
 
-    async def masked(self, value, samples, **tensors):
-        """Return an update's header and bytes, as the gateway sends them."""
+    async def train(self, value, samples):
+        """Answer the next instruction to train with an update that changes every weight by `value`."""
         train = await self.instruction("train")
-        await self.masking.wait(self.token, train.round)
-        path = self.bench.folder / f"{self.name}.safetensors"
-        path.write_bytes(update(self.bench.folder, value, **tensors))
-        plain = TensorFile(path)
-        masked = self.masking.mask(self.token, self.bench.plan, self._own_header(train, samples), plain, plain.layout)
-        encode_update(path, masked, plain.layout, "fp32")
-        data = path.read_bytes()
-        report = masked.report and masked.report.message()
-        return self.header(train, data, samples=0, masked_samples=masked.samples, masking=report), data
-
-    def _own_header(self, train, samples):
-        header = pb.UpdateHeader(job=REF, round=train.round, samples=samples, model_digest=train.model.digest)
-        header.masking.repeat = self.masking.repeat(self.token, train.round)
-        return header
-
-    async def submit_masked(self, value, samples):
-        return await self.submit(*await self.masked(value, samples))
-
-    async def submit_filtered(self, train, tensors, *, samples=100):
-        """Pass an update through the gateway's filters and masks, submit it, and return its bytes."""
-        await self.masking.wait(self.token, train.round)
-        plain, raw, out = (self.bench.folder / f"{self.name}.{ending}" for ending in ("plain", "raw", "out"))
-        write_tensors(plain, tensors)
-        source = TensorFile(plain)
         layout = Layout.read(self.bench.folder / "initial.safetensors")
-        with raw.open("wb") as file:
-            write_update(file, source, source.layout, "fp32", packs=True)
-        mask = partial(self.masking.mask, self.token, self.bench.plan, self._own_header(train, samples))
-        release = filter_update(raw, layout, (), "fp32", out, bytes(32), mask)
-        data = out.read_bytes()
-        report = release.masking and release.masking.message()
-        await self.submit(
-            self.header(train, data, samples=0, masked_samples=release.masked_samples, masking=report), data
-        )
-        return len(data)
+        self.gateway.hold(train, layout, {spec.name: np.full(spec.size, value, "f4") for spec in layout.specs}, samples)
+        self._held.set()
+
+    async def masked(self):
+        """Return the update's header and bytes, once the aggregator asks for them."""
+        return await self._uploads.get()
+
+    async def upload(self):
+        header, data = await self.masked()
+        return await self.submit(header, data, digest=hashlib.sha256(data).digest())

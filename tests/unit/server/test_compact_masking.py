@@ -1,50 +1,29 @@
-"""Masked updates omit what has not changed and have narrow words, and a wrong expectation costs only an upload."""
+"""Masked updates omit what has not changed and have narrow words. If one does not fit, all are sent in full."""
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 
 import numpy as np
 import pytest
-from tests.unit.server.aggregator_bench import Bench, ManualClock
-from tests.unit.server.masking_sites import Site
+from tests.unit.server.masking_sites import Step
+from tests.unit.server.simulated_federation import Federation, masked_plan
 
-from fedward_protocol.plan import FedAvg, Model, Rounds, Script, Training, Transport
-from fedward_protocol.plan.document import NO_WEIGHT_CAP
+from fedward_imaging.classification import exact_fit
+from fedward_protocol.plan import Model, Script, Training, Transport
 from fedward_protocol.profiles import VALIDATION_PROFILE
-from fedward_protocol.tensors import read_tensors, write_tensors
 from fedward_protocol.tied_tensors import header_with_aliases
-from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
-from fedward_server.journal import read_events
-from fedward_server.transitions import replay
 
 SAMPLES = {"central": 300, "east": 40, "north": 7}
 SIZE = 10_000
 NAMES = ("alias", "frozen", "layer")
 
 
-def bench_of(folder, encoding="fp32"):
-    folder.mkdir(exist_ok=True)
+def job_of(folder, encoding="fp32"):
     model = dict.fromkeys(NAMES, np.ones(SIZE, "f4")) | {VALIDATION_PROFILE: np.zeros(4, "f4")}
-    write_tensors(folder / "initial.safetensors", model, header_with_aliases({"alias": "layer"}))
-    return Bench(
-        folder,
-        ManualClock(),
-        sites=tuple(SAMPLES),
-        model=Model(script=Script()),
-        rounds=Rounds(count=20, quorum=3, deadline_s=5, grace_s=1),
-        aggregation=FedAvg(secure=True),
-        training=Training(weight_cap=NO_WEIGHT_CAP),
-        transport=Transport(encoding=encoding),
-    )
-
-
-@asynccontextmanager
-async def connected(bench):
-    async with bench.running(), AsyncExitStack() as stack:
-        yield [await stack.enter_async_context(Site(bench, name)) for name in SAMPLES]
+    plan = masked_plan(SAMPLES, count=20, model=Model(script=Script()), transport=Transport(encoding=encoding))
+    return Federation(folder, plan, model, header_with_aliases({"alias": "layer"}))
 
 
 def usual(site, scale=1e-3):
@@ -67,50 +46,30 @@ def with_east(name, value):
     return update_of
 
 
-async def take_round(bench, sites, update_of=usual, samples=SAMPLES):
-    """Submit the updates as often as the hub asks, and check the model's step.
+def assign(job, update_of=usual, samples=SAMPLES):
+    for name, site in job.sites.items():
+        site.change = lambda *_, name=name: update_of(name)
+        site.samples = samples[name]
 
-    Return the bytes of the upload that has counted for a site, over `SIZE`.
-    """
-    number = max(1, bench.job.state.round)
-    await bench.until(lambda state: state.latest is not None)
-    before = read_tensors(bench.job.models.path(number - 1))
 
-    async def follow(site):
-        while True:
-            await bench.until(lambda state: state.round == number and site.name not in state.arrivals)
-            train = await site.instruction("train")
-            if train.round > number:
-                site.instructions.put_nowait(pb.HubMessage(train=train))
-                return
-            await site.submit_filtered(train, update_of(site.name), samples=samples[site.name])
+def take_round(job, update_of=usual, samples=SAMPLES):
+    """Check the model's step in the next round, and return the bytes of a site's upload over `SIZE`."""
+    assign(job, update_of, samples)
+    before = job.model(job.state.latest.round)
 
-    async with asyncio.TaskGroup() as group:
-        following = [group.create_task(follow(site)) for site in sites]
-        await bench.until(lambda state: state.round > number or state.is_over)
-        for task in following:
-            task.cancel()
-
-    for name, after in read_tensors(bench.job.models.path(number)).items():
+    for name, after in job.finish_round().items():
         mean = np.average([update_of(site)[name] for site in samples], axis=0, weights=list(samples.values()))
-        # The download rounds by up to 0.4 % of a tensor's largest change, and each site's word by 0.17 %.
-        rounding = 0.0091 * np.abs(mean).max() if bench.plan.transport.encoding == "int8" else 0
+        # Each site's word rounds by up to 0.17 % of a tensor's largest change.
+        rounding = 0.0051 * np.abs(mean).max() if job.plan.transport.encoding == "int8" else 0
         np.testing.assert_allclose(after - before[name], mean, rtol=0, atol=rounding + 3e-7, err_msg=name)
-    return round(bench.job.state.sites["east"].part.update.nbytes / SIZE)
-
-
-def recorded(bench, kind):
-    return [event for event in read_events(bench.folder / "journal.db") if isinstance(event, kind)]
+    return round(job.state.sites["east"].part.update.nbytes / SIZE)
 
 
 @pytest.mark.parametrize(("encoding", "later"), [("fp32", 4), ("int8", 2)])
-async def test_later_rounds_send_only_the_changed_tensor_once(tmp_path, encoding, later):
-    bench = bench_of(tmp_path, encoding)
-    async with connected(bench) as sites:
-        assert [await take_round(bench, sites) for _ in range(3)] == [8, later, later]
-        state = bench.job.state
-
-    assert replay(bench.plan, read_events(tmp_path / "journal.db")).changes == state.changes
+def test_later_rounds_send_only_the_changed_tensor_once(tmp_path, encoding, later):
+    job = job_of(tmp_path, encoding)
+    assert [take_round(job) for _ in range(3)] == [8, later, later]
+    assert [events.from_json(events.to_json(event)) for event in job.history] == job.history
 
 
 @pytest.mark.parametrize(
@@ -118,61 +77,76 @@ async def test_later_rounds_send_only_the_changed_tensor_once(tmp_path, encoding
     [("alias", 0.001, 4), ("frozen", 0.001, 4), ("layer", 1, 2)],
     ids=["untied", "unfrozen", "beyond the narrow range"],
 )
-async def test_an_update_that_does_not_fit_is_masked_once_more_in_full(tmp_path, name, value, afterwards):
-    bench = bench_of(tmp_path, "int8")
-    async with connected(bench) as sites:
-        await take_round(bench, sites)
-        assert await take_round(bench, sites, with_east(name, value)) == 12
-        assert await take_round(bench, sites, with_east(name, value)) == afterwards
+def test_a_round_in_which_an_update_does_not_fit_is_sent_once_and_in_full(tmp_path, name, value, afterwards):
+    job = job_of(tmp_path, "int8")
+    take_round(job)
+    assert take_round(job, with_east(name, value)) == 12
+    assert take_round(job, with_east(name, value)) == afterwards
 
-    assert [event.round for event in recorded(bench, events.MaskingRepeated)] == [2]
-    # The site that did not fit has sent no value, and the hub has unmasked only one sum of the round.
-    misfit = next(each for each in recorded(bench, events.UpdateArrived) if each.masking.needs_full_encoding)
-    assert misfit.site == "east"
-    assert misfit.nbytes < 100
-    assert [event.round for event in recorded(bench, events.RoundClosed)] == [1, 2, 3]
+    assert [each.site for each in job.recorded(events.UpdateReady) if each.needs_full_encoding] == ["east"]
+    assert len(job.recorded(events.UpdateArrived)) == 9
+    assert [event.round for event in job.recorded(events.RoundClosed)] == [1, 2, 3]
 
 
-async def test_a_site_that_has_grown_cannot_overflow_the_narrow_sum(tmp_path):
-    bench = bench_of(tmp_path, "int8")
-    async with connected(bench) as sites:
-        await take_round(bench, sites)
-        assert await take_round(bench, sites, samples=SAMPLES | {"east": 40_000}) == 12
+def test_a_site_that_has_grown_cannot_overflow_the_narrow_sum(tmp_path):
+    job = job_of(tmp_path, "int8")
+    take_round(job)
+    assert take_round(job, samples=SAMPLES | {"east": 40_000}) == 12
 
 
 @pytest.mark.parametrize(("name", "value"), [("frozen", 1e-12), (VALIDATION_PROFILE, 0.5)])
-async def test_neither_a_change_that_rounds_to_zero_nor_a_late_profile_causes_a_repeat(tmp_path, name, value):
-    bench = bench_of(tmp_path)
-    async with connected(bench) as sites:
-        await take_round(bench, sites)
-        assert await take_round(bench, sites, with_east(name, value)) == 4
+def test_neither_a_change_that_rounds_to_zero_nor_a_late_profile_needs_the_full_encoding(tmp_path, name, value):
+    job = job_of(tmp_path)
+    take_round(job)
+    assert take_round(job, with_east(name, value)) == 4
 
 
-async def test_a_job_whose_updates_seldom_fit_stops_trying(tmp_path):
-    def cancelling(site):
-        update = usual(site)
-        update["frozen"] = np.full(SIZE, {"central": 0.25, "east": -0.25, "north": 0}[site], "f4")
-        return update
+def test_a_restarted_aggregator_makes_the_same_narrow_model(tmp_path):
+    whole = job_of(tmp_path / "whole", "int8")
+    for _ in range(2):
+        take_round(whole)
 
-    bench = bench_of(tmp_path)
-    async with connected(bench) as sites:
-        for _ in range(9):
-            await take_round(bench, sites, cancelling, dict.fromkeys(SAMPLES, 256))
+    restarted = job_of(tmp_path / "restarted", "int8")
+    take_round(restarted)
+    assert restarted.run(lambda state: state.sum_step == Step.MASK and state.arrivals)
+    restarted.restart_hub()
 
-    assert [event.round for event in recorded(bench, events.MaskingRepeated)] == [2, 3, 4, 8]
+    assert take_round(restarted) == 2
+    assert restarted.state.latest == whole.state.latest
 
 
-async def test_a_restarted_aggregator_makes_the_same_narrow_model(tmp_path):
-    whole = bench_of(tmp_path / "whole", "int8")
-    async with connected(whole) as sites:
-        for _ in range(2):
-            await take_round(whole, sites)
+def test_a_built_in_task_sends_a_tied_tensor_once(tmp_path):
+    model = dict.fromkeys(("alias", "layer"), np.ones(SIZE, "f4"))
+    job = Federation(tmp_path, masked_plan("abc"), model, header_with_aliases({"alias": "layer"}))
+    for site, change in zip(job.sites.values(), (0.5, 0.3, -0.2), strict=True):
+        site.change = change
 
-    restarted = bench_of(tmp_path / "restarted", "int8")
-    async with connected(restarted) as sites:
-        await take_round(restarted, sites)
-        await sites[0].submit_filtered(await sites[0].instruction("train"), usual("central"), samples=300)
-    async with connected(restarted) as sites:
-        assert await take_round(restarted, sites) == 2
+    job.finish_round()
+    for values in job.finish_round().values():
+        np.testing.assert_allclose(values, 1.4, atol=1e-5)
+    assert [each.nbytes for each in job.recorded(events.UpdateArrived)] == pytest.approx([40_000] * 6, rel=0.01)
 
-    assert recorded(restarted, events.ModelMade)[-1].model == recorded(whole, events.ModelMade)[-1].model
+
+def test_a_linear_head_sends_only_the_new_rows_of_its_history(tmp_path):
+    def train(fit, model, number):
+        own = {name: values.copy() for name, values in model.items()}
+        fit.take_round(own, number, 0.1)
+        trained.append(own)
+        return {name: own[name] - model[name] for name in own}
+
+    plan = masked_plan("abc", count=6, model=Model(task="classification"), training=Training(penalties=(0.1,)))
+    job = Federation(tmp_path, plan, exact_fit.first_tensors(features=2000, logits=2))
+    random = np.random.default_rng(0)
+    classes = np.arange(12)[:, None] % 2
+    for site in job.sites.values():
+        fit = exact_fit.ExactFit(random.normal(classes, 1, (12, 2000)).astype("f4"), classes, [2])
+        site.change = partial(train, fit)
+
+    for _ in range(5):
+        trained = []
+        tensors = job.finish_round()
+        for name, values in tensors.items():
+            np.testing.assert_allclose(values, np.mean([own[name] for own in trained], 0), atol=2e-5, err_msg=name)
+    assert tensors["solver.steps"].any()
+    # Six copies of the head, and two statistics of each feature. The whole model has 1.1 MB.
+    assert max(each.nbytes for each in job.recorded(events.UpdateArrived)) < 1.15 * 4 * (6 * 2 * 2001 + 2 * 2000)

@@ -139,7 +139,12 @@ def test_an_empty_journal_has_no_events_and_a_newer_one_is_refused(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "event", ['{"kind": "RoundsAdded"}', '{"kind": "MaskingStepClosed", "at": 0, "step": 1, "rules": 99}']
+    "event",
+    [
+        '{"kind": "RoundsAdded"}',
+        '{"kind": "ModelMade", "at": 0, "model": {"round": 0, "digest": "00", "nbytes": 1}, "seconds": 0, '
+        '"shares": {}, "rules": 99}',
+    ],
 )
 async def test_an_unknown_kind_of_event_or_of_rules_asks_for_an_upgrade(tmp_path, event):
     async with Journal(tmp_path / "journal.db") as journal:

@@ -1,23 +1,25 @@
-"""Sites without findings make no quorum by themselves. Two of the four sites are the quorum."""
+"""Sites without findings make no quorum by themselves. Three of the five sites are the quorum."""
 
 import pytest
-from tests.unit.server.journaled_runs import PLAN, Run
+from tests.unit.server.journaled_runs import Run, plan_with
 
 from fedward_protocol.plan import FedAvg
 from fedward_protocol.reasons import Reason
 from fedward_server import events
 
-HEALTHY_SUBMIT = [("submit", "a"), ("submit", "b")]
+HEALTHY_SUBMIT = [("submit", site) for site in "abe"]
 
 
 @pytest.fixture(params=[False, True], ids=["plain", "masked"])
 def run(request):
     """A job in its first round, in which only c and d have findings."""
-    run = Run(PLAN.model_copy(update={"aggregation": FedAvg(secure=request.param)}))
-    for site in "ab":
+    run = Run(
+        plan_with(quorum=3).model_copy(update={"sites": tuple("abcde"), "aggregation": FedAvg(secure=request.param)})
+    )
+    for site in "abe":
         cases = events.Cases(training=5, validation=2, skipped=0, traits=("NoFindings",))
         run.record(events.SiteJoined(at=run.now, site=site, cases=cases, software="test"))
-    return perform(run, *(("connect", site) for site in "abcd"))
+    return perform(run, *(("connect", site) for site in "abcde"))
 
 
 def perform(run, *actions):
@@ -35,6 +37,9 @@ def test_a_round_waits_for_a_site_with_findings(run):
 
 def test_they_finish_a_round_whose_update_with_findings_has_arrived(run):
     perform(run, ("submit", "c"), ("disconnect", "c"), ("disconnect", "d"), *HEALTHY_SUBMIT, ("pass", 1000))
+    if run.plan.aggregation.is_secure:  # the update leaves only while its site is connected
+        assert run.state.latest.round == 0
+        perform(run, ("connect", "c"))
     assert run.state.latest.round == 1
 
 
@@ -48,5 +53,5 @@ def test_the_job_fails_once_no_site_with_findings_is_left(run, step):
 
 
 def test_the_training_ends_once_the_sites_with_findings_have_spent_their_budgets(run):
-    perform(run, *(("submit", site) for site in "abcd"), ("spend", "c"), ("spend", "d"))
+    perform(run, *(("submit", site) for site in "abcde"), ("spend", "c"), ("spend", "d"))
     assert (run.state.spent_sites, run.state.last_round) == (("c", "d"), 1)

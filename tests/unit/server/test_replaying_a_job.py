@@ -7,13 +7,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 from tests.unit.server.journaled_runs import PLAN, SITES, dice, model, plan_with, run_of
 
-from fedward_protocol.plan import FedAvg, Rounds
+from fedward_protocol.plan import FedAvg
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.decide import Aggregate, Record, Wait, decide
-from fedward_server.messages import instruction_for, masking_step, model_ref
-from fedward_server.state import Phase, Step
+from fedward_server.messages import instruction_for, model_ref
+from fedward_server.state import Phase
+from fedward_server.sum_steps import is_asked
 from fedward_server.transitions import apply, replay
 
 SECURE = plan_with(quorum=3, patience=2).model_copy(update={"aggregation": FedAvg(secure=True)})
@@ -122,7 +123,7 @@ def test_a_closed_round_is_aggregated_from_its_own_attempt_after_a_new_one_start
 def submit_and_unmask(run, names, until):
     """Submit updates, and go on until the state is as it should be."""
     for name in names:
-        run.record(run.update(name, dice(0.5)))
+        run.submit(name, dice(0.5))
     while not until(run.state):
         decision = decide(run.state, run.away, run.now)
         if isinstance(decision, Record):
@@ -136,54 +137,14 @@ def test_a_round_with_wrong_shares_is_repeated_by_the_next_attempt_and_scored_on
     submit_and_unmask(run, SITES, lambda state: state.can_aggregate)
     resumed = apply(run.state, events.AttemptStarted(at=run.now, attempt=2, plan=SECURE.digest()))
     assert isinstance(decide(resumed, {}, run.now), Aggregate)
-    assert masking_step(resumed, "a", ()) is None
+    assert not is_asked(resumed, "a")
     run.record(events.JobFailed(at=run.now, reason=Reason.SECURE_AGGREGATION_FAILED, message=""))
     run.perform("attempt", None)
     assert (run.state.phase, run.state.round, run.state.arrivals) == (Phase.TRAINING, 1, {})
     for name in SITES:
-        run.record(run.update(name, dice(0.5)))
+        run.submit(name, dice(0.5))
     run.settle()
     assert (run.state.round, run.state.evaluations_without_gain) == (2, 0)
-
-
-D_COMES_LATE = [*(("connect", name) for name in "abc"), ("pass", 55), ("connect", "d")]
-
-
-@pytest.mark.parametrize(("loss", "wait_s"), [("fail", 0), ("dismiss", 0), ("disconnect", SECURE.rounds.grace_s)])
-def test_a_round_is_repeated_with_others_if_too_few_of_those_with_its_masks_are_left(loss, wait_s):
-    run = run_of([*D_COMES_LATE, ("submit", "b"), (loss, "a")], SECURE)
-    if wait_s:
-        run.perform("pass", wait_s - 1)
-        assert run.state.attempt == 1
-        run.perform("pass", 1)
-    assert (run.state.attempt, run.state.phase, run.state.round) == (2, Phase.TRAINING, 1)
-    run.perform("pass", 55)
-    for name in "bcd":
-        run.perform("submit", name)
-    run.perform("pass", 55)
-    assert (run.state.round, run.state.latest) == (2, model(1))
-
-
-def test_a_site_that_is_lost_while_the_sum_is_unmasked_is_waited_for():
-    run = run_of(D_COMES_LATE, SECURE)
-    submit_and_unmask(run, "abc", lambda state: state.masking.step == Step.UNMASK)
-    run.perform("disconnect", "a")
-    run.perform("pass", 500)
-    assert (run.state.attempt, run.state.phase) == (1, Phase.AGGREGATING)
-    run.perform("connect", "a")
-    assert (run.state.attempt, run.state.latest) == (1, model(1))
-
-
-def test_a_site_that_has_lost_its_masked_update_takes_part_in_the_next_attempt():
-    run = run_of(
-        [("connect", name) for name in SITES],
-        SECURE.model_copy(update={"rounds": Rounds(count=1, quorum=4, deadline_s=50, grace_s=5)}),
-    )
-    run.record(events.SiteFailed(at=run.now, site="a", reason=Reason.SECURE_AGGREGATION_FAILED, message=""))
-    run.settle()
-    (failed,) = [event for event in run.history if isinstance(event, events.JobFailed)]
-    assert failed.message == "3 of 4 sites are left, the quorum is 4: a (SecureAggregationFailed)"
-    assert (run.state.attempt, run.state.round, run.state.expected_sites) == (2, 1, SITES)
 
 
 def test_a_dismissed_site_is_left_out_of_the_open_round_and_of_later_attempts():

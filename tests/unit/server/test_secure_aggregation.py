@@ -1,165 +1,150 @@
-"""The aggregator collects what gateways post, and makes a model of updates that it cannot read."""
+"""The aggregator's calls in a job whose updates it cannot read."""
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack
+import hashlib
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import numpy as np
 import pytest
-from tests.unit.node.factories import make_plan
-from tests.unit.server import journaled_runs
-from tests.unit.server.aggregator_bench import Bench, ManualClock
-from tests.unit.server.masking_sites import Site
+from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient
+from tests.unit.server.masking_sites import Site, Step
+from tests.unit.server.simulated_federation import Federation, masked_plan
 
-from fedward_imaging.classification import exact_fit
-from fedward_protocol.plan import FedAvg, Model, Rounds, Training
-from fedward_protocol.reasons import Reason
-from fedward_protocol.tensors import TensorFile, read_tensors, write_tensors
-from fedward_protocol.tied_tensors import header_with_aliases
+from fedward_protocol.plan import FedAvg, Rounds
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import events, state
-from fedward_server.messages import masking_step
-from fedward_server.migrations import current_event
+from fedward_server.journal import read_events
+from fedward_server.messages import History, job_status
+from fedward_server.sum_steps import read_post
 
-SITES = ("central", "east", "north", "south")
+UPDATES = {"central": (0.5, 30), "east": (0.1, 9), "north": (-0.2, 1), "south": (0.3, 10)}
+WITH_ALL = 1 + (0.5 * 30 + 0.1 * 9 - 0.2 * 1 + 0.3 * 10) / 50
+WITHOUT_SOUTH = 1 + (0.5 * 30 + 0.1 * 9 - 0.2 * 1) / 40
 ROUNDS = Rounds(count=2, quorum=3, deadline_s=5, grace_s=1)
 
 
-async def test_a_built_in_task_sends_a_tied_tensor_once(tmp_path):
-    def tied(value):
-        return dict.fromkeys(("alias", "layer"), np.full(10_000, value, "f4"))
+@pytest.fixture
+def bench(tmp_path):
+    write_tensors(tmp_path / "initial.safetensors", {"w": np.ones(100, "f4")})
+    return Bench(tmp_path, ManualClock(), sites=tuple(UPDATES), rounds=ROUNDS, aggregation=FedAvg(secure=True))
 
-    write_tensors(tmp_path / "initial.safetensors", tied(1), header_with_aliases({"alias": "layer"}))
-    rounds = ROUNDS.model_copy(update={"count": 3})
-    bench = Bench(tmp_path, ManualClock(), sites=SITES[:3], rounds=rounds, aggregation=FedAvg(secure=True))
+
+@asynccontextmanager
+async def connected(bench, gateways=(None,) * 4):
     async with bench.running(), AsyncExitStack() as stack:
-        central, east, north = [await stack.enter_async_context(Site(bench, name)) for name in SITES[:3]]
-        for _ in range(2):
-            sent = []
-            for site, value in ((central, 0.5), (east, 0.3), (north, -0.2)):
-                train = await site.instruction("train")
-                sent.append(await site.submit_filtered(train, tied(value)))
-            assert sent == pytest.approx([40_000] * 3, rel=0.01)
-        train = await central.instruction("train")
-        (tmp_path / "next").write_bytes(await central.fetch(train.model))
-    for values in read_tensors(tmp_path / "next").values():
-        np.testing.assert_allclose(values, 1.4, atol=1e-5)
+        yield [await stack.enter_async_context(Site(bench, *each)) for each in zip(UPDATES, gateways, strict=True)]
 
 
-async def test_a_linear_head_sends_only_the_new_rows_of_its_history(tmp_path):
-    tensors = exact_fit.first_tensors(features=2000, logits=2)
-    write_tensors(tmp_path / "initial.safetensors", tensors)
-    changes = {"model": Model(task="classification"), "training": Training(penalties=(0.1,))}
-    rounds = ROUNDS.model_copy(update={"count": 6})
-    bench = Bench(tmp_path, ManualClock(), sites=SITES[:3], rounds=rounds, aggregation=FedAvg(secure=True), **changes)
-    random = np.random.default_rng(0)
-    classes = np.arange(12)[:, None] % 2
-    fits = [exact_fit.ExactFit(random.normal(classes, 1, (12, 2000)).astype("f4"), classes, [2]) for _ in range(3)]
-
-    async with bench.running(), AsyncExitStack() as stack:
-        sites = [await stack.enter_async_context(Site(bench, name)) for name in SITES[:3]]
-        for number in range(1, 6):
-            trained = [{name: values.copy() for name, values in tensors.items()} for _ in sites]
-            for site, fit, own in zip(sites, fits, trained, strict=True):
-                fit.take_round(own, number, 0.1)
-                update = {name: own[name] - tensors[name] for name in own}
-                nbytes = await site.submit_filtered(await site.instruction("train"), update)
-                # Six copies of the head, and two statistics of each feature. The whole model has 1.1 MB.
-                assert nbytes < 1.15 * 4 * (6 * 2 * 2001 + 2 * 2000)
-            await bench.until(lambda state, number=number: state.round > number)
-            tensors = read_tensors(bench.job.models.path(number))
-            for name, values in tensors.items():
-                np.testing.assert_allclose(values, np.mean([own[name] for own in trained], 0), atol=2e-5, err_msg=name)
-    assert tensors["solver.steps"].any()
+async def train(sites):
+    for site in sites:
+        await site.train(*UPDATES[site.name])
 
 
-async def test_a_round_completes_without_a_site_that_is_lost_after_the_masks_are_agreed(tmp_path, initial):
-    bench = Bench(tmp_path, ManualClock(), sites=SITES, rounds=ROUNDS, aggregation=FedAvg(secure=True))
-    async with bench.running(), Site(bench, "central") as central, Site(bench, "east") as east:
-        async with Site(bench, "north") as north:
-            async with Site(bench, "south") as south:
-                await south.masking.wait(south.token, 1)
-            for site, value, samples in ((central, 0.5, 30), (east, 0.1, 9), (north, -0.2, 1)):
-                assert (await site.submit_masked(value, samples)).WhichOneof("body") == "receipt"
-            await bench.until(lambda _: bench.job.connections.away())
-            await bench.clock.advance(ROUNDS.grace_s)
-            train = await central.instruction("train")
-            assert train.round == 2
-            (tmp_path / "next").write_bytes(await central.fetch(train.model))
-        weighted = (0.5 * 30 + 0.1 * 9 - 0.2 * 1) / 40
-        assert np.allclose(read_tensors(tmp_path / "next")["b"], 1 + weighted, atol=1e-5)
+async def upload(sites):
+    for site in sites:
+        assert (await site.upload()).HasField("receipt")
 
 
-async def test_an_update_that_comes_after_the_round_has_closed_is_refused(tmp_path, initial):
-    bench = Bench(tmp_path, ManualClock(), sites=SITES, rounds=ROUNDS, aggregation=FedAvg(secure=True))
-    async with bench.running(), AsyncExitStack() as stack:
-        central, east, north, south = [await stack.enter_async_context(Site(bench, name)) for name in SITES]
-        late = await south.masked(0.5, 7)
-        for site in (central, east, north):
-            await site.submit_masked(0.1, 5)
-        await bench.clock.advance(ROUNDS.deadline_s)
-        await bench.clock.advance(ROUNDS.grace_s)
-        await central.masking.wait(central.token, 2)
-        assert (await south.submit(*late)).refusal.reason == Reason.ROUND_CLOSED
+async def assert_model(bench, expected):
+    await bench.until(lambda state: state.latest.round == 1)
+    np.testing.assert_allclose(read_tensors(bench.job.models.path(1))["w"], expected, rtol=1e-6)
 
 
-async def test_a_site_that_comes_after_the_masks_are_agreed_waits_for_the_next_round(tmp_path, initial):
-    bench = Bench(tmp_path, ManualClock(), sites=SITES, rounds=ROUNDS, aggregation=FedAvg(secure=True))
-    async with bench.running(), Site(bench, "central") as central, Site(bench, "east"), Site(bench, "north"):
-        await bench.until(lambda state: state.latest is not None)
-        await bench.clock.advance(ROUNDS.deadline_s)  # starts with three of the four
-        await bench.clock.advance(ROUNDS.grace_s)
-        await central.masking.wait(central.token, 1)
-        async with Site(bench, "south") as south:
-            assert (await south.instruction("wait")).why == "the next round"
+async def test_the_updates_of_a_void_sum_are_deleted_and_a_late_one_is_refused(bench):
+    async with connected(bench) as sites:
+        *others, south = sites
+        await train(sites)
+        await upload(others)
+        header, data = await south.masked()
+        await bench.clock.advance(ROUNDS.deadline_s + ROUNDS.grace_s)
+        await bench.until(lambda state: state.masking.voided and state.sum_step == Step.MASK)
+
+        assert bench.job.uploads.nbytes() == 0
+        assert (await south.submit(header, data)).refusal.reason == Reason.ROUND_CLOSED
+        await upload(others)
+        await assert_model(bench, WITHOUT_SOUTH)
+
+
+async def test_a_masked_upload_resumes_after_a_restart_of_the_aggregator(bench):
+    async with connected(bench) as sites:
+        await train(sites)
+        await upload(sites[:3])
+        await sites[3].submit(*await sites[3].masked(), stop_after=101)
+
+    async with connected(bench, [site.gateway for site in sites]) as (*_, south):
+        header, data = await south.masked()
+        assert await south.submit(header, data) == 101  # without its digest, it is not complete
+        assert (await south.submit(header, data, digest=hashlib.sha256(data).digest())).HasField("receipt")
+        await assert_model(bench, WITH_ALL)
+        assert bench.job.connections.of("south").bytes_up == len(data) - 101
+
+
+async def test_a_damaged_upload_or_one_of_another_length_is_refused_and_can_be_sent_again(bench):
+    async with connected(bench) as sites:
+        *others, south = sites
+        await train(sites)
+        await upload(others)
+        header, data = await south.masked()
+        digest = hashlib.sha256(data).digest()
+        shorter = pb.UpdateHeader.FromString(header.SerializeToString())
+        shorter.nbytes -= 4
+
+        assert (await south.submit(shorter, data[:-4])).refusal.reason == Reason.MALFORMED
+        assert (await south.submit(header, data[::-1], digest=digest)).refusal.reason == Reason.WRONG_DIGEST
+        assert (await south.submit(header, data, digest=digest)).HasField("receipt")
+        await assert_model(bench, WITH_ALL)
+
+
+async def test_the_slowest_site_is_the_one_that_trained_longest_even_if_another_uploads_last(bench):
+    async with connected(bench) as sites:
+        *others, south = sites
+        await train(others)
+        await bench.until(lambda state: len(state.delivered) == 3)
+        status = job_status(bench.job.state, bench.job.connections, 0)
+        assert [site.state for site in status.sites] == ["Submitted"] * 3 + ["Training"]
+        await bench.clock.advance(4)
+        await train([south])
+        await upload([south])
+        await bench.clock.advance(1)
+        await upload(others)
+        await assert_model(bench, WITH_ALL)
+        status = job_status(bench.job.state, bench.job.connections, 0)
+        assert bench.sample("stage_duration_seconds_sum", stage="wait") == 3
+
+    assert (status.slowest_site, status.round_seconds) == ("south", 5)
+    history = History()
+    *_, last = (each for event in read_events(bench.folder / "journal.db") for each in history.add(event))
+    assert last.round_closed.wait_seconds == 3
+
+
+async def test_a_job_that_waits_for_an_upgrade_exports_no_deadline(bench):
+    async with connected(bench) as (*_, south):
+        await bench.until(lambda state: state.round == 1)
+        assert bench.sample("round_deadline_timestamp_seconds") is not None
+        async with SiteClient(bench, south.name) as outdated:
+            await outdated.attend(software="fedward 0.13.0")
+            await bench.until(lambda state: state.awaits_upgrade_since is not None)
+            assert bench.sample("round_deadline_timestamp_seconds") is None
 
 
 @pytest.mark.parametrize(
-    ("rules", "ranges"), [(events.MaskingRules.FINE_RANGES, [0, 0]), (events.MaskingRules.WIDE_BIASES, [3, 0])]
+    "fault",
+    [
+        {"length": float("nan")},
+        {"missing_bits": {"other": 4}},
+        {"missing_bits": {"w": 10**6}},
+        {"earlier": {"members": ["central", "east"]}},
+        {"earlier": {"members": ["central", "east", "stranger"]}},
+        {"earlier": {"members": ["central", "east", "north"], "abstaining": ["south"]}},
+    ],
 )
-def test_a_round_keeps_the_ranges_that_it_has_sent(tmp_path, rules, ranges):
-    write_tensors(tmp_path / "model", {"norm.bias": np.zeros(2, "f4"), "norm.weight": np.zeros(2, "f4")})
-    sent = events.MaskingStepClosed(at=1, step=pb.MaskingStep.SHARE_KEYS, rules=rules)
-    later = events.MaskingStepClosed(at=2, step=pb.MaskingStep.CHECK_CONSISTENCY)
+def test_a_malformed_report_is_refused(tmp_path, fault):
+    job = Federation(tmp_path, masked_plan(UPDATES))
+    assert job.run(lambda state: state.round == 1)
+    post = pb.SumPost(id=job.state.sum_id, step=Step.READY, ready=fault)
 
-    assert state.Masking(0).after(sent).after(later).exponents(TensorFile(tmp_path / "model"), make_plan()) == ranges
-
-
-def shares_of(sender):
-    shares = {receiver: f"{sender} to {receiver}".encode() for receiver in "abc"}
-    return pb.Shares(shares=shares).SerializeToString()
-
-
-def run_with_posted_shares():
-    """Return a job in which sites a to c have posted their key shares, and d something unreadable."""
-    run = journaled_runs.Run(journaled_runs.PLAN.model_copy(update={"aggregation": FedAvg(secure=True)}))
-    run.away.clear()
-    run.record(events.TrainingStarted(at=run.now))
-    run.answer()
-    run.record(events.MaskingStepClosed(at=run.now, step=pb.MaskingStep.ADVERTISE_KEYS))
-    for site in journaled_runs.SITES:
-        data = b"\xff" if site == "d" else shares_of(site)
-        run.record(events.MaskingPosted(at=run.now, site=site, step=pb.MaskingStep.SHARE_KEYS, data=data))
-    return run
-
-
-def test_a_site_gets_its_own_post_and_of_the_others_only_its_share():
-    run = run_with_posted_shares()
-    run.settle()
-
-    posts = masking_step(run.state, "b", ()).masking.posts
-
-    assert {site: dict(pb.Shares.FromString(post).shares) for site, post in posts.items()} == {
-        "a": {"b": b"a to b"},
-        "b": {"a": b"b to a", "b": b"b to b", "c": b"b to c"},
-        "c": {"b": b"c to b"},
-        "d": {},
-    }
-
-
-def test_a_round_of_version_0_10_repeats_the_shares_as_they_were_sent():
-    run = run_with_posted_shares()
-    stored = '{"at":1000.0,"kind":"MaskingStepClosed","step":2,"has_fine_ranges":true,"has_wide_biases":true}'
-    run.record(events.from_json(current_event(stored)))
-
-    assert masking_step(run.state, "b", ()).masking.posts["a"] == shares_of("a")
+    with pytest.raises(RefusedError) as refused:
+        read_post("east", post, job.layout, job.state, job.now)
+    assert refused.value.reason is Reason.MALFORMED

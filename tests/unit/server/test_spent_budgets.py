@@ -17,7 +17,7 @@ def trained(scores, *, secure=False):
     run = run_of([("connect", name) for name in SITES], plan)
     for score in scores:
         for name in SITES:
-            run.record(run.update(name, {} if score is None else dice(score)))
+            run.submit(name, {} if score is None else dice(score))
         run.settle()
     return run
 
