@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-from collections.abc import Callable, Mapping
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -32,9 +32,12 @@ def write_job(
     rounds: int,
     program: Path | None = None,
     policies: Mapping[int, Mapping[str, Any]] | None = None,
+    *,
+    quorum: int | str = "100%",
+    grace: str = "0s",
     **more: Any,
 ) -> Path:
-    """Write the file of a job that waits for every site; `policies` has further fields by the site's number."""
+    """Write a job's file, which by default waits for all sites; `policies` has further fields by the site's number."""
     names = [f"site-{number:02}" for number in range(sites)]
     documents = list(site_documents(dict.fromkeys(names, folder), "bench"))
     for number, policy in enumerate(each for each in documents if each["kind"] == "SitePolicy"):
@@ -45,7 +48,7 @@ def write_job(
         "model": {"network": {"name": "SegResNet"}},
         "data": {"dataset": "bench"},
         "sites": {"names": names},
-        "rounds": {"count": rounds, "quorum": "100%", "deadline": "10m", "grace": "0s"},
+        "rounds": {"count": rounds, "quorum": quorum, "deadline": "10m", "grace": grace},
         "aggregation": {"algorithm": "FedAvg", "secure": False},
         **more,
     }
@@ -104,7 +107,14 @@ class Processes(ExitStack):
 
     def restart(self, name: str) -> None:
         """Kill a process and its children, and start it again."""
-        _kill(self.running[name])
+        with self.down(name):
+            pass
+
+    @contextmanager
+    def down(self, name: str) -> Iterator[None]:
+        """Kill a process and its children, and start it again after the block."""
+        _kill(self.running.pop(name))
+        yield
         command, variables = self._started[name]
         self.start(command, **variables)
 
