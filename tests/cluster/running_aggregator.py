@@ -143,28 +143,37 @@ def spec():
     return {"rounds": {"count": 3, "quorum": 1}}
 
 
-@pytest.fixture
-def aggregator(federation, spec, tmp_path, monkeypatch):
-    """A job "brain" of two sites whose aggregator runs, and the hub's operator is connected to it."""
+@contextlib.contextmanager
+def relayed_port(monkeypatch):
+    """Yield the port at which the operators that start from now on look for every aggregator."""
     relay = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay)
     relay.daemon_threads, relay.target = True, ("127.0.0.1", free_ports(1)[0])
     threading.Thread(target=relay.serve_forever, daemon=True).start()
     for name in ("no_grpc_proxy", "no_proxy", "NO_PROXY"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setitem(os.environ, "grpc_proxy", f"http://127.0.0.1:{relay.server_address[1]}")
-    federation.sites = [federation.invite(name) for name in ("north", "south")]
-    federation.start_hub()
-    for site in federation.sites:
-        federation.heartbeat(site)
-    federation.submit("brain", federation.sites, **spec)
-    federation.wait_for_aggregator("brain")
-    made = Aggregator(federation, tmp_path / "aggregator", relay.target[1])
-    made.start()
     try:
-        federation.wait_for("brain", "Running", "True", "WaitingForQuorum")
-        yield made
+        yield relay.target[1]
     finally:
-        made.kill()
         relay.shutdown()
         relay.server_close()
-        sys.stderr.write((made.folder / "log").read_text())  # pytest shows it where a test failed
+
+
+@pytest.fixture
+def aggregator(federation, spec, tmp_path, monkeypatch):
+    """A job "brain" of two sites whose aggregator runs, and the hub's operator is connected to it."""
+    with relayed_port(monkeypatch) as port:
+        federation.sites = [federation.invite(name) for name in ("north", "south")]
+        federation.start_hub()
+        for site in federation.sites:
+            federation.heartbeat(site)
+        federation.submit("brain", federation.sites, **spec)
+        federation.wait_for_aggregator("brain")
+        made = Aggregator(federation, tmp_path / "aggregator", port)
+        made.start()
+        try:
+            federation.wait_for("brain", "Running", "True", "WaitingForQuorum")
+            yield made
+        finally:
+            made.kill()
+            sys.stderr.write((made.folder / "log").read_text())  # pytest shows it where a test failed

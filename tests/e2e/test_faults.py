@@ -16,6 +16,7 @@ from cryptography import x509
 from hack.federation.installation import RESEARCH, ended, has_successor, pods, volume
 from hack.kube.waiting import PATIENCE_S, wait_until
 
+from fedward_node.gateway.audit_log.audit import read_records
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
@@ -118,15 +119,19 @@ def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(fede
         hub.kubectl("delete", "fjob", name, "-n", RESEARCH)
         return read_tensors(tmp_path / name / "model.safetensors")
 
+    def is_west_ready():
+        uid = federation.job("masked")["metadata"]["uid"]
+        records = read_records(volume(hub, "west", "fedward-gateway-audit"))
+        ready = [record["facts"] for record in records if record["event"] == "ready"]
+        return any((facts["job_uid"], facts["round"]) == (uid, 2) for facts in ready)
+
     request.addfinalizer(lambda: hub.kubectl("delete", "fjob", "masked", "plain", "-n", RESEARCH, "--ignore-not-found"))
     pause.touch()
     try:
         federation.apply("masked", model=pausing, **SECURE)
         federation.wait_for_round("masked", 2)
-        # Another site's update shows that the masks are agreed. Its receipt may never be stored: the hub's instruction
-        # to wait can overtake it, and the trainer then ends its call.
-        releases = volume(hub, "west", "fedward-gateway-state") / "releases"
-        wait_until("an update is masked", lambda: list(releases.glob("*/1-2-masked.json")))
+        # Another site holds its update for the sum meanwhile.
+        wait_until("an update is ready", is_west_ready)
         for component in ("gateway", "trainer"):
             kill(federation.hospital, "north", component)
     finally:

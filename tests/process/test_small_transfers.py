@@ -1,5 +1,6 @@
 """Only what changes travels, also beside sites and hubs of the last release."""
 
+import asyncio
 import subprocess
 from contextlib import ExitStack
 from datetime import UTC, datetime
@@ -20,6 +21,7 @@ from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.plan import plan_document
 from fedward_cli.local.processes import Addresses, Commands, Ports
+from fedward_cli.observation.observe import observe
 from fedward_cli.records import read_closed, read_rounds
 from fedward_cli.terminal.view import Lines
 from fedward_cli.tracking.points import points_of
@@ -33,8 +35,12 @@ ALONE = ("sites.names=[north]", "rounds.minSites=1")
 HEAD_NBYTES = 4 * HEAD
 
 
-def run_mixed(folder, old, *settings):
-    """Run a job whose processes in `old` are of the last release; return its last model and the updates of round 2."""
+def run_mixed(folder, old, *settings, upgraded=()):
+    """Run a job whose processes in `old` are of the last release; return its last model and the updates of round 2.
+
+    The gateways of the sites in `upgraded` are of the last release until the job waits for them.
+    """
+    old = {*old, *(f"gateway-{site}" for site in upgraded)}
     job = documents(folder, (*SETTINGS, *settings), PROGRAM)
     out = Folder(folder / "out")
     out.make()
@@ -53,20 +59,40 @@ def run_mixed(folder, old, *settings):
 
         probes = {name: ports.reserve() for name in ("aggregator", *(f"gateway-{site}" for site in sites))}
         addresses = Addresses(ports.reserve(), {site: ports.reserve() for site in sites}, probes)
-        issue_certificates(out, attempt.plan, datetime.now(UTC))
+        hub = issue_certificates(out, attempt.plan, datetime.now(UTC))
         write_job_tokens(out, job, attempt, addresses.aggregator, datetime.now(UTC))
         plain = Commands(out, attempt, addresses)
         forking = Commands(out, attempt, addresses, folder / "programs")  # the shared servers have today's code
         start("initialise", Commands.initialise)
         start("aggregator", Commands.aggregator)
-        trainers = []
+        gateways, trainers = {}, []
         for site in sites:
-            start(f"gateway-{site}", methodcaller("gateway", site))
+            gateways[site] = start(f"gateway-{site}", methodcaller("gateway", site))
             trainers.append(start(f"trainer-{site}", methodcaller("trainer", site, job.data_folder(site))))
+        if upgraded:
+            asyncio.run(wait_until_named(addresses.aggregator, hub, attempt.plan, upgraded))
+        for site in upgraded:
+            gateways[site].terminate()
+            gateways[site].wait()
+            old.remove(f"gateway-{site}")
+            start(f"gateway-{site}", methodcaller("gateway", site))
         for trainer in trainers:
             assert trainer.wait() == 0
     arrived = [event for event in read_events(out.aggregator / "journal.db") if event.kind == "UpdateArrived"]
     return out.aggregator / "models/00003.safetensors", {each.site: each for each in arrived if each.round == 2}
+
+
+async def wait_until_named(address, credentials, plan, sites):
+    """Observe a job until it asks for the upgrade of exactly these sites."""
+    named = asyncio.Event()
+
+    def take(observation):
+        if observation.status.obstacle.message.endswith(f"upgrade {', '.join(sites)}"):
+            named.set()
+
+    observer = asyncio.create_task(observe(address, credentials, plan, 1, take))
+    await named.wait()
+    observer.cancel()
 
 
 def check_model(path, sites, tolerance=1e-5):
@@ -79,19 +105,17 @@ def check_model(path, sites, tolerance=1e-5):
 
 
 @pytest.mark.extended
-def test_the_masks_of_the_last_release_cancel_todays(tmp_path):
-    old = ["gateway-east", "trainer-east", "gateway-north"]
-    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
+def test_a_secure_job_waits_until_the_gateways_of_the_last_release_are_upgraded(tmp_path):
+    model, updates = run_mixed(tmp_path, ["trainer-east"], "aggregation.secure=true", upgraded=["east", "north"])
     check_model(model, SITES)
     assert [updates[site].nbytes for site in SITES] == pytest.approx([HEAD_NBYTES] * 3, abs=100)
 
 
 @pytest.mark.extended
-def test_an_image_of_the_last_release_takes_part_in_a_repeated_masking(tmp_path):
-    model, updates = run_mixed(tmp_path, ["trainer-north"], "aggregation.secure=true", "model.script.args=[--many]")
+def test_an_image_of_the_last_release_takes_part_in_a_sum_with_wider_ranges(tmp_path):
+    model, _ = run_mixed(tmp_path, ["trainer-north"], "aggregation.secure=true", "model.script.args=[--many]")
     check_model(model, SITES)
-    assert updates["north"].masking is not None
-    assert "MaskingRepeated" in {event.kind for event in read_events(model.parents[1] / "journal.db")}
+    assert any(event.added_bits for event in read_events(model.parents[1] / "journal.db") if event.kind == "SumBegun")
 
 
 def test_a_secure_job_in_int8_exchanges_only_its_changed_tensors(tmp_path):
@@ -103,7 +127,8 @@ def test_a_secure_job_in_int8_exchanges_only_its_changed_tensors(tmp_path):
     assert second.nbytes_up == pytest.approx(HEAD_NBYTES / 2, rel=0.01)
     assert second.nbytes_down == pytest.approx(HEAD_NBYTES / 4, rel=0.03)
     history = read_events(Folder(tmp_path / "out").aggregator / "journal.db")
-    assert [event.round for event in history if event.kind == "MaskingRepeated"] == [3]  # which unfreezes a tensor
+    # Round 3 unfreezes a tensor.
+    assert [event.is_compact for event in history if event.kind == "SumBegun"] == [True, True, False]
 
 
 def test_a_secure_program_may_untie_parameters_after_it_has_connected(tmp_path):

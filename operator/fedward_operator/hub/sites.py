@@ -74,8 +74,8 @@ class FederatedSiteReconciler:
         heartbeat = self._caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT))
         is_connected = site.is_connected(heartbeat, now)
         skew = skew_of(name, heartbeat)
-        shared = (heartbeat.offer.datasets, heartbeat.statistics) if heartbeat else None
-        available = is_connected, site.revoked, account, skew, shared
+        shared = (heartbeat.offer.version, heartbeat.offer.datasets, heartbeat.statistics) if heartbeat else None
+        available = is_connected, site.revoked, account, shared
         if self._available.get(name) != available:
             self._available[name] = available
             self._availability_changed()
