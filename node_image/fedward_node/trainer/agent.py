@@ -402,7 +402,7 @@ class Agent:
 
         written = result.output
         assert written is not None, "a task that trains has an output"
-        if result.epsilon or self._plan.training.differential_privacy or self._is_rewritten():
+        if result.epsilon or self._plan.training.differential_privacy or self._is_filtered():
             # Training again after a power cut can give another update. It would leave with other noise, which costs
             # privacy, or the gateway would refuse it.
             await asyncio.to_thread(sync_file, draft)
@@ -429,13 +429,13 @@ class Agent:
         _log.info("update is ready", extra=facts)
         return header
 
-    def _is_rewritten(self) -> bool:
-        """Return whether the gateway changes this trainer's updates, by privacy filters or for secure aggregation."""
-        return bool(self._plan.privacy.filters) or self._session.welcome.filtered or self._plan.aggregation.is_secure
+    def _is_filtered(self) -> bool:
+        return bool(self._plan.privacy.filters) or self._session.welcome.filtered
 
     def _update_format(self) -> UpdateFormat:
         # Filters and masks need exact values; the gateway encodes the update afterwards.
-        encoding = "fp32" if self._is_rewritten() else self._plan.transport.encoding
+        is_rewritten = self._is_filtered() or self._plan.aggregation.is_secure
+        encoding = "fp32" if is_rewritten else self._plan.transport.encoding
         return UpdateFormat(encoding, self._session.welcome.packs)
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:

@@ -2843,19 +2843,23 @@ class RoundClaims(_message.Message):
 
     HAS_NO_FINDINGS_FIELD_NUMBER: _builtins.int
     LENGTH_FIELD_NUMBER: _builtins.int
+    IS_REPEAT_FIELD_NUMBER: _builtins.int
     has_no_findings: _builtins.bool
     """the site asks for the sums of the weights, inside its encrypted shares"""
     length: _builtins.float
     """as in Readiness; only if a member is to abstain, which checks the reason by it"""
+    is_repeat: _builtins.bool
+    """the site has helped to open this sum before"""
     def __init__(
         self,
         *,
         has_no_findings: _builtins.bool = ...,
         length: _builtins.float = ...,
+        is_repeat: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_no_findings", b"has_no_findings", "length", b"length"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_no_findings", b"has_no_findings", "is_repeat", b"is_repeat", "length", b"length"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -162,8 +162,11 @@ class Masking:
     def _take_step(self, joined: Sum, step: pb.SumStep) -> bytes:
         match step.step:
             case Step.KEYS:
-                length = self.offer.length if joined.record.abstaining else 0.0
-                claims = pb.RoundClaims(has_no_findings=self.offer.training.has_no_findings, length=length)
+                claims = pb.RoundClaims(
+                    has_no_findings=self.offer.training.has_no_findings,
+                    length=self.offer.length if joined.record.abstaining else 0.0,
+                    is_repeat=any(each.is_opened for each in self._earlier()),
+                )
                 return joined.member.introduce(claims.SerializeToString())
             case Step.SHARES:
                 return self._share(joined, step.posts)
@@ -179,8 +182,11 @@ class Masking:
 
     def _share(self, joined: Sum, posts: Mapping[str, bytes]) -> bytes:
         claims = {site: pb.RoundClaims.FromString(text) for site, text in joined.member.meet(posts).items()}
+        earlier = self._earlier()
+        if any(claim.is_repeat for claim in claims.values()) and not all(each.has_size(self._size) for each in earlier):
+            raise ValueError("the other members have opened this sum before, when the site had other cases")
         abstains = self._site in joined.record.abstaining
-        if abstains and not any(self._site in each.abstaining for each in self._earlier()):
+        if abstains and not any(self._site in each.abstaining for each in earlier):
             others = [claim.length for site, claim in claims.items() if site != self._site]
             if not secagg.stands_out(self.offer.length, others):
                 raise ValueError("the hub leaves out a sound update")

@@ -61,12 +61,13 @@ async def test_a_site_with_other_cases_or_patients_does_not_repeat_a_sum(round_,
     assert await leaving(round_.mean()) == (SITE, Step.KEYS)
 
 
-async def test_a_site_reports_its_change_although_only_the_others_have_opened_the_sum(round_):
+async def test_a_changed_site_refuses_the_same_sum_although_only_the_others_have_opened_the_sum(round_):
     await round_.agree()
     await round_.open(revealing=("central", "north", "south"))
     round_.training[SITE] = {"samples": 19}
     round_.train()
     assert (await round_.ready()).has_changed
+    assert await leaving(round_.mean()) == (SITE, Step.SHARES)
 
 
 async def test_a_site_abstains_from_a_repeated_sum_exactly_if_it_did_from_the_first(round_):
