@@ -211,7 +211,7 @@ def test_a_protection_is_stated_with_its_gaps(tmp_path, has_gaps):
     sites = runs.site_results(runs.SITES, 6, patient_loss=PrivacyLoss(epsilon=2, delta=1e-5))
     network = Network(is_secure=True, quorum=3 if has_gaps else 4, has_initial_weights=has_gaps)
     found = shown(tmp_path, runs.result(sites=sites, network=network))
-    assert ("isolate" in found["UpdatesMasked"].message) == has_gaps
+    assert ("comparing sums" in found["UpdatesMasked"].message) == has_gaps
     assert ("model.initial" in found["PrivateTraining"].message) == has_gaps
 
 
