@@ -169,6 +169,21 @@ def test_a_restored_hub_names_the_member_whose_cases_have_changed(job):
     assert "which d cannot do" in job.status.obstacle.message
 
 
+def test_restored_reports_give_no_second_sum_with_a_changed_member_that_had_not_revealed_its_shares(job):
+    assert job.run(lambda state: len(state.delivered) == 3)
+    snapshot = len(job.history)
+    reach(job, "REVEAL", "abcd")
+    job.disconnect("d")
+    job.finish_round()
+    job.sites["d"].samples += 1
+    job.restart_hub(snapshot)
+    job.reconnect("d")
+
+    assert not job.run()
+    assert "which d cannot do" in job.status.obstacle.message
+    assert sum(bool(seen.revealed) for seen in job.sums.values()) == 1
+
+
 def test_a_restored_job_fails_if_a_member_of_the_opened_sum_has_failed(job):
     restored(job)
     job.waits_for_repair = False
