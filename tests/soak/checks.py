@@ -19,7 +19,7 @@ from fedward_server.models import Models
 MOST_GROWTH_MB = 8
 MOST_NEW_FILES = 4
 MOST_NEW_MAPS = 1
-"""A gateway maps its masked update, and has no such file for a moment between two rounds."""
+"""A gateway maps the update that it holds, and for a moment also the next one."""
 TALLY_TOLERANCE = 0.01
 """Six deviations of the noise after 1,000 rounds in a masked job; the plain job's two sites get twice as much."""
 
