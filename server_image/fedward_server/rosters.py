@@ -157,8 +157,9 @@ def _why_blocked(state: JobState, masking: Masking, away: Collection[str]) -> st
         if absent := [site for site in lacking if site in gone]:
             return f"{describe_repeat(state, repeated)}; bring back {', '.join(absent)}, or {new_job}"
     if state.sum_step == Step.REVEAL and not state.can_aggregate:
-        absent = [site for site in awaited_members(state) if site in away]
-        if len(masking.members) - len(absent) < state.plan.rounds.quorum:
+        lost = lost_members(state).intersection(awaited_members(state))
+        absent = [site for site in awaited_members(state) if site in away and site not in lost]
+        if absent and len(masking.members) - len(lost) - len(absent) < state.plan.rounds.quorum:
             return f"the sum of round {state.round} is being opened; bring back {', '.join(absent)}, or {new_job}"
     if len(masking.voided) > _FREE_VOIDS:
         sites = ", ".join(masking.voided[-1].missing)

@@ -133,6 +133,15 @@ def test_a_sum_that_is_being_opened_waits_for_its_member_and_names_it(job):
     assert_round(job, 1.03)
 
 
+def test_an_absent_member_is_named_if_another_has_left_the_sum_that_is_being_opened(job):
+    reach(job, "REVEAL", "cd")
+    job.restart_gateway("c")
+    job.disconnect("d")
+
+    assert not job.run()
+    assert "bring back d," in job.status.obstacle.message
+
+
 def restored(job):
     """Complete the first round, and restore the hub to its beginning."""
     assert job.run(lambda state: state.round == 1)
