@@ -13,7 +13,7 @@ import fedward
 
 MARK = 0.01
 """What a site adds to its own cell of the tensor `shares`."""
-SIZE = 256
+SIZE = 2048
 
 if __name__ == "__main__":
     job = fedward.job()
