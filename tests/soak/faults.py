@@ -44,6 +44,7 @@ class Faults:
         self._drawn = drawn
         self._decks = {}
         self._copies = run.folder.out.parent / "copies"
+        self._repeats_until = 0
         self.old_hubs = []
         self.old_gateways = {site: [] for site in run.plan.sites}
         self.losses = []
@@ -119,6 +120,7 @@ class Faults:
         if last > plan.rounds.count - LAST_ROUNDS:
             return "left out"
 
+        self._repeats_until = max(self._repeats_until, last + 1)  # the watch may be a round behind
         self._watch.end()
         self.old_hubs.append(self._copies / f"hub-{len(self.old_hubs)}")
         with self._run.down("aggregator"):
@@ -131,6 +133,8 @@ class Faults:
     async def _miss_rounds(self):
         """Keep a site away for some rounds. After a restore, it is ready for sums that were opened without it."""
         site = self._draw("miss", self._run.plan.sites)
+        # A repeated round would wait for all members of its first sum.
+        await self._watch.reach(self._repeats_until + 1)
         with self._run.down(f"gateway-{site}"):
             await self._watch.reach(min(self._watch.round + 2, self._run.plan.rounds.count - LAST_ROUNDS))
         return site
