@@ -10,7 +10,6 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from statistics import median_low
 
 import numpy as np
 
@@ -43,8 +42,6 @@ It is a constant, because a hub that could choose the range could have the noise
 MAX_EXPONENT = 256
 """A wider range than any float32 can need, at any weight."""
 MAX_TOTAL_WEIGHT = 2.0**40
-ABSURD = 100.0
-"""An update is left out if its norm is over this many times the expected one, and also exceeds the model's norm."""
 WIDENING_STEP = 4
 """A site asks for a wider range in multiples of this many bits, so that the hub learns only an order of magnitude."""
 MAX_NARROWING = 16
@@ -52,6 +49,7 @@ MAX_NARROWING = 16
 
 _MIN_NARROW_SIZE = 1024
 """The largest change in a smaller tensor varies too much from round to round to set a range."""
+_OUTSTANDING = 32
 _WEIGHT_UNIT = 2.0**-24
 _WEIGHT_WORDS = 2
 """The words of 64 bits with which a vector begins: the weight, and a zero that shows whether the masks cancel out."""
@@ -116,12 +114,13 @@ def reference_weight(plan: Plan) -> float:
     return min(rule.weight_of(plan.counted_cases(_USUAL_CASES)), _USUAL_CASES)
 
 
-def stands_out(length: float, others: Sequence[float]) -> bool:
-    """Return whether an update is so much longer than the other members' that its site may abstain from their sum.
+def stands_out(length: float, contributing: Sequence[float]) -> bool:
+    """Return whether an update is so much longer than all that contribute to a sum that its site may abstain.
 
-    The site checks this itself. Otherwise a hub could have sound updates left out, and subtract two sums.
+    The site checks this itself, because a hub could otherwise have sound updates left out. The longest one counts, so
+    that colluding members gain nothing by claiming short ones.
     """
-    return length > ABSURD * median_low(others)
+    return length > _OUTSTANDING * max(contributing, default=0.0)
 
 
 def exponents(model: TensorFile, plan: Plan | None = None) -> list[int]:
@@ -260,6 +259,11 @@ class UpdateVector:
     def _largest_word(self, name: str, peak: float, weight: float) -> float:
         """Return the largest word of a tensor in the full encoding, with a margin for the rounding of float32."""
         return peak * weight / self._reference_weight / self._units[name] * (1 + 2**-20)
+
+    def is_zero(self, peaks: Mapping[str, float], weight: float) -> bool:
+        """Return whether all values of an update are rounded to zero."""
+        narrow = self.compaction.narrow
+        return all(self._largest_word(name, peaks[name], weight) * 2.0 ** narrow.get(name, 0) < 0.5 for name in peaks)
 
     def missing_bits(self, peaks: Mapping[str, float], weight: float) -> dict[str, int]:
         """Return the tensors that do not fit the full encoding, with the bits by which their ranges must grow.

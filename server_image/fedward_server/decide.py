@@ -321,7 +321,7 @@ def _decide_members(
         if rosters.lacking_for(repeated, ready):
             return Wait(None)
     else:
-        expected = delivery.expected - rosters.unreliable_sites(state, delivery.away.keys())
+        expected = delivery.expected - rosters.unreliable_sites(state, ready)
         ready = {site: report for site, report in ready.items() if site in expected}
         delivery = replace(delivery, expected=expected, arrived={site: report.at for site, report in ready.items()})
         verdict = close_round(delivery, state.plan.rounds, round_counts_from(state, away, advanced), now)

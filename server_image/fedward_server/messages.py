@@ -335,7 +335,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         status.best_sites.CopyFrom(state.best_sites.message())
     if state.failure is not None:
         status.failure.CopyFrom(_failure_message(state.failure))
-    elif (obstacle := find_obstacle(state, connections.away().keys())) is not None:
+    elif (obstacle := find_obstacle(state, connections.away().keys(), now)) is not None:
         status.obstacle.CopyFrom(obstacle)
     return status
 

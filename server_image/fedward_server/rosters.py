@@ -9,13 +9,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 
+from fedward_autoconfig.spec.capabilities import Capability
 from fedward_protocol.healthy_sites import has_quorum
 from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.screening import refuse_masked
-from fedward_server.state import SUMS_SINCE, JobState, Masking, Step
+from fedward_server.state import JobState, Masking, Step
 
 Ready = Mapping[str, events.UpdateReady]
 
@@ -60,13 +61,12 @@ def lacking_for(roster: events.Roster, ready: Ready) -> list[str]:
     ]
 
 
-def unreliable_sites(state: JobState, away: Collection[str]) -> frozenset[str]:
-    """Return the sites that have missed a sum's deadline in this round, or voided two, if a quorum can do without."""
+def unreliable_sites(state: JobState, ready: Ready) -> frozenset[str]:
+    """Return the sites that were late for a sum of this round, or voided two, once a quorum of others is ready."""
     voided = state.masking.voided if state.masking else ()
     missed = Counter(site for event in voided for site in (*event.missing, *event.late))
     unreliable = frozenset(site for site, count in missed.items() if count > 1)
-    others = set(state.expected_sites).difference(unreliable, away)
-    return unreliable if state.is_quorum(others) else frozenset()
+    return unreliable if state.is_quorum(ready.keys() - unreliable) else frozenset()
 
 
 def next_sum_at(masking: Masking) -> float:
@@ -130,22 +130,21 @@ def lost_members(state: JobState) -> set[str]:
 def describe_repeat(state: JobState, roster: events.Roster) -> str:
     return (
         f"a sum of round {state.round} may have been opened, and another one would reveal single updates, so the round "
-        f"can only be repeated by {', '.join(roster.members)} with the same cases"
+        f"can only be repeated by {', '.join(roster.members)} with the same cases and filters"
     )
 
 
-def find_obstacle(state: JobState, away: Collection[str]) -> pb.Refusal | None:
+def find_obstacle(state: JobState, away: Collection[str], now: float) -> pb.Refusal | None:
     """Return why secure aggregation keeps the job waiting where a plain job could go on; None if it does not."""
     if state.awaits_upgrade_since is not None and state.outdated_sites:
-        message = (
-            f"secure aggregation needs version {SUMS_SINCE} at each site; upgrade {', '.join(state.outdated_sites)}"
-        )
+        since = Capability.SECURE_SUM.value.since
+        message = f"secure aggregation needs version {since} at each site; upgrade {', '.join(state.outdated_sites)}"
         return pb.Refusal(reason=Reason.UPGRADE_NEEDED, message=message[:_MAX_MESSAGE_LENGTH])
-    message = _why_blocked(state, state.masking, away) if state.masking and not state.is_over else ""
+    message = _why_blocked(state, state.masking, away, now) if state.masking and not state.is_over else ""
     return pb.Refusal(reason=Reason.SUM_BLOCKED, message=message[:_MAX_MESSAGE_LENGTH]) if message else None
 
 
-def _why_blocked(state: JobState, masking: Masking, away: Collection[str]) -> str:
+def _why_blocked(state: JobState, masking: Masking, away: Collection[str], now: float) -> str:
     new_job = "start a new job from the last model"
     ready = ready_sites(state, away)
     repeated = roster_to_repeat(state, ready) if masking.sum is None else None
@@ -154,7 +153,8 @@ def _why_blocked(state: JobState, masking: Masking, away: Collection[str]) -> st
         if changed := [site for site in lacking if site in ready]:
             return f"{describe_repeat(state, repeated)}, which {', '.join(changed)} cannot do; {new_job}"
         gone = {*away, *state.dismissed_sites, *state.failed_sites}
-        if absent := [site for site in lacking if site in gone]:
+        is_overdue = now >= min(report.at for report in masking.ready.values()) + state.plan.rounds.deadline_s
+        if absent := [site for site in lacking if site in gone or is_overdue]:
             return f"{describe_repeat(state, repeated)}; bring back {', '.join(absent)}, or {new_job}"
     if state.sum_step == Step.REVEAL and not state.can_aggregate:
         lost = lost_members(state).intersection(awaited_members(state))

@@ -18,12 +18,14 @@ from fedward_protocol.encodings.updates import unshared_tensors
 from fedward_protocol.normalisation import weight_names
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import UPDATE_REFUSED
-from fedward_protocol.secure_aggregation import ABSURD, stands_out
+from fedward_protocol.secure_aggregation import stands_out
 from fedward_protocol.tensors import Layout, Values
 from fedward_server.events import Measure, UpdateArrived, UpdateReady
 
 Screened = UpdateArrived | UpdateReady
 
+ABSURD = 100.0
+"""An update is left out if its norm is over this many times the expected one, and also exceeds the model's norm."""
 LONG = 10.0
 """An update counts as unusually long if its norm is over this many times the one that the other updates suggest."""
 LEAST_AGREEMENT = 0.2
@@ -90,12 +92,16 @@ def refuse_masked(
     ready: Sequence[UpdateReady], conducts: Mapping[str, Conduct], plan: Plan, model_norm: float
 ) -> dict[str, Measure]:
     """Return the sites whose masked updates are absurdly long, by the lengths that their gateways have reported."""
+    measures = screen(ready, conducts, plan, lambda: model_norm)
+    contributing = [measure.norm for measure in measures.values() if not measure.is_refused]
     refused = {}
-    for site, measure in sorted(screen(ready, conducts, plan, lambda: model_norm).items()):
-        others = [each.norm or 0.0 for each in ready if each.site != site]
-        if measure.is_refused and stands_out(measure.norm, others):
+    for site in sorted(measures, key=lambda site: measures[site].norm):
+        measure = measures[site]
+        if measure.is_refused and stands_out(measure.norm, contributing):
             refused[site] = measure
-    return refused
+        else:
+            contributing.append(measure.norm)
+    return dict(sorted(refused.items()))
 
 
 def _kept(measure: Measure) -> Measure:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from fedward_autoconfig.spec.capabilities import Capabilities, Capability
 from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.healthy_sites import has_quorum
@@ -16,16 +17,12 @@ from fedward_protocol.members import Members
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason
-from fedward_protocol.releases import Release, release_of
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.screening import Conduct
 from fedward_server.selection import Selection
 
 Step = pb.SumStep
-
-SUMS_SINCE = Release(0, 14)
-"""The first release whose gateways can join today's secure sums."""
 
 
 class Phase(StrEnum):
@@ -277,8 +274,8 @@ class JobState:
         outdated = []
         for name in self.expected_sites:
             site = self.sites[name]
-            release = release_of(site.software.removeprefix("fedward "))
-            if release is not None and release < SUMS_SINCE and site.failure is None:
+            capabilities = Capabilities.of_sites([site.software.removeprefix("fedward ")])
+            if capabilities.is_ruled_out(Capability.SECURE_SUM) and site.failure is None:
                 outdated.append(name)
         return tuple(outdated)
 

@@ -15,7 +15,7 @@ from fedward_cli.report.rendering import render
 from fedward_cli.study.audit_protection import Protection
 from fedward_cli.study.pages import plain
 from fedward_node.gateway.audit_log.audit import Verification, read_records
-from fedward_node.gateway.integrity.continuity import identify_update
+from fedward_node.gateway.integrity.continuity import identify_update, is_charged
 from fedward_protocol.crashes import CrashPlace
 from fedward_protocol.files import write_file
 from fedward_protocol.privacy.loss import Loss
@@ -139,7 +139,7 @@ class Summary:
         if facts.get("approved_by") and job.approver is None:
             job.history.append((time, f"Runs with the approval of {facts['approved_by']}."))
         job.approver = facts["by"] if event == "approved" else facts.get("approved_by", job.approver)
-        if event in ("ready", "update", "evaluation"):
+        if event == "evaluation" or is_charged(event, facts):
             if not job.has_sent:
                 job.history.append((time, "The first result left."))
             job.has_sent = True

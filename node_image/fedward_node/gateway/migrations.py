@@ -76,7 +76,7 @@ def read_last_sum(masking: Path, plan: Plan, round_number: int) -> dict[str, obj
         return None
     record: dict[str, object] = {"members": members, "is_opened": True}
     if round_number < last_round and plan.rounds.quorum < len(plan.training_sites):
-        record["size"] = (0, 0)  # the members are unknown, and no update has this size
+        record["basis"] = ""  # the members are unknown, and no update has this basis
     factors = path.with_suffix(".factors.json")
     if factors.exists():
         _, record["factor"] = json.loads(factors.read_bytes()).get(str(round_number), (0, None))

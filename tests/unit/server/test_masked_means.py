@@ -179,3 +179,15 @@ def test_a_site_that_voids_too_many_rounds_is_stopped_and_trains_anew_after_its_
         job.start_attempt()
 
     np.testing.assert_allclose(job.finish_round()["far"], 0.02, rtol=1e-5)
+
+
+def test_rounding_makes_no_variance_negative(tmp_path):
+    variances = np.linspace(0, 1, 100, dtype=np.float32)
+    job = Federation(tmp_path, masked_plan("abc"), {"norm.running_var": variances})
+    for site, cases in zip(job.sites.values(), (3, 20, 11), strict=True):
+        site.change = lambda *_: {"norm.running_var": -variances}
+        site.samples = cases
+
+    after = job.finish_round()["norm.running_var"]
+
+    assert 0 == after.min() < after.max() < 2e-4

@@ -110,6 +110,15 @@ def test_a_site_that_comes_late_stands_in_for_a_lost_member(job, how):
     assert job.state.attempt == 1
 
 
+def test_a_member_that_was_late_is_needed_again_if_the_fourth_site_is_stuck(job):
+    job.sites["a"].busy_until = job.now + 100 * DEADLINE_S
+    reach(job, "MASK")
+    job.sites["d"].busy_until = job.now + 2 * DEADLINE_S
+
+    assert_round(job, 1.03)
+    assert [event.late for event in job.recorded(events.SumVoided)] == [("d",)]
+
+
 def test_a_site_that_comes_after_the_members_are_named_joins_the_next_round(job):
     job.disconnect("d")
     reach(job, "KEYS", "c")
@@ -167,6 +176,16 @@ def test_a_restored_hub_waits_for_a_member_of_the_opened_sum_and_names_it(job):
     assert "bring back d," in job.status.obstacle.message
     job.reconnect("d")
     assert_round(job, WITH_ALL)
+
+
+def test_a_restored_hub_names_a_stuck_member_of_the_opened_sum_after_the_deadline(job):
+    restored(job)
+    job.sites["d"].busy_until = job.now + 100 * DEADLINE_S
+
+    assert not job.run(seconds=DEADLINE_S / 2)
+    assert not job.status.HasField("obstacle")
+    job.now += DEADLINE_S
+    assert "bring back d," in job.status.obstacle.message
 
 
 def test_a_restored_hub_names_the_member_whose_cases_have_changed(job):

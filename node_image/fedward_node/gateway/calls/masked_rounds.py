@@ -15,6 +15,7 @@ from pathlib import Path
 from pydantic import JsonValue
 
 from fedward_node.gateway.audit_log.audit import JobAudit
+from fedward_node.gateway.updates.filters import Release
 from fedward_node.gateway.updates.masking import Masking, Step, Sum
 from fedward_node.gateway.updates.offers import Offer, check_terms
 from fedward_node.gateway.updates.sum_records import SumRecords
@@ -28,12 +29,13 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 @dataclass(slots=True, eq=False)
 class HeldUpdate:
-    """A job's latest update, which has been charged to the ledger.
+    """A job's latest update.
 
     Attributes:
         identity: Is equal if the trainer submits the same update again in the same attempt.
-        release: What the hub receives about its filters.
-        facts: What the audit log records about the update and its cost.
+        release: What its filters have done.
+        report: What the hub receives about that when the update is ready.
+        facts: What the audit log records then, with the update's cost if anything about it leaves.
         submissions: The open calls in which a trainer submits it.
         requests: How often the hub has asked for it under masks.
     """
@@ -41,7 +43,8 @@ class HeldUpdate:
     identity: tuple[object, ...]
     attempt: int
     masking: Masking
-    release: pb.Release
+    release: Release
+    report: pb.Release
     facts: Mapping[str, JsonValue]
     submissions: int = 0
     requests: int = 0
@@ -72,14 +75,15 @@ class MaskedRounds:
         token: JobToken,
         identity: tuple[object, ...],
         offer: Offer,
-        release: pb.Release,
+        release: Release,
+        report: pb.Release,
         facts: Mapping[str, JsonValue],
     ) -> HeldUpdate:
         """Replace a job's update, unless it is the same."""
         held = self.find(token)
         if held is None or held.identity != identity:
             masking = Masking(offer, self._records, self._certificate)
-            held = self._held[token.job.uid] = HeldUpdate(identity, token.attempt, masking, release, facts)
+            held = self._held[token.job.uid] = HeldUpdate(identity, token.attempt, masking, release, report, facts)
             self._notify()
         return held
 
@@ -123,7 +127,7 @@ class MaskedRounds:
             return post
 
         if step.step == Step.READY:
-            post.ready.release.CopyFrom(held.release)
+            post.ready.release.CopyFrom(held.report)
             await self._audit.write("ready", token, **held.facts, **_readiness_facts(post.ready))
         elif step.step == Step.SHARES:
             await self._audit_weight(token, held.masking)

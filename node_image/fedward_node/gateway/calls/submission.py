@@ -79,6 +79,7 @@ class _Submission:
         loss: the (ε, δ) for one patient that the trainer reports.
         context: the trainer's call, from which the update's chunks are read.
         channel: the channel to the aggregator.
+        rejections: how often the hub had stopped the site for a faulty update before this one was trained.
     """
 
     token: JobToken
@@ -87,10 +88,15 @@ class _Submission:
     loss: tuple[float, float]
     context: SubmitContext
     channel: grpc.aio.Channel
+    rejections: int
 
     @property
     def filters(self) -> tuple[Filter, ...]:
         return Allowance.of_token(self.token, self.plan).filters
+
+    @property
+    def filter_settings(self) -> str:
+        return json.dumps([rule.model_dump(mode="json") for rule in self.filters], sort_keys=True)
 
     @property
     def encoding(self) -> Encoding:
@@ -150,7 +156,7 @@ class Submissions:
         """
         received = await _read_header(context, token)
         header, loss = await self._rebuild_header(received, token, plan)
-        submission = _Submission(token, plan, header, loss, context, channel)
+        submission = _Submission(token, plan, header, loss, context, channel, received.rejections)
         if plan.aggregation.is_secure:
             return await self._submit_masked(submission)
         if submission.filters or await self._has_room_for_covariance(submission):
@@ -228,10 +234,13 @@ class Submissions:
         """Offer an update, and mask it for each sum that the hub begins, until the trainer ends the call."""
         token = submission.token
         header = submission.header
-        identity = (header.round, header.model_digest, header.digest, header.samples, submission.filters)
+        training = self._training_of(submission)
+        # A trainer that has lost its state draws new noise, so the update that is paid for already takes its place.
+        version = submission.rejections if training.is_private else header.digest
+        identity = (header.round, header.model_digest, training.basis, version)
         held = self._masking.find(token)
         if held is None or held.identity != identity:
-            held = await self._hold(submission, identity)
+            held = await self._hold(submission, training, identity)
         async with aclosing(self._masking.requested_sums(token, held)) as sums:
             while True:
                 reply = await self._send_masked(submission, held, await anext(sums))
@@ -240,28 +249,33 @@ class Submissions:
                 if reply.HasField("refusal") and reply.refusal.reason not in _SUM_IS_OVER:
                     return reply
 
-    async def _hold(self, submission: _Submission, identity: tuple[object, ...]) -> HeldUpdate:
-        """Receive, filter and measure an update. It is charged at once, because its length leaves before any sum."""
+    def _training_of(self, submission: _Submission) -> Training:
         token = submission.token
-        plan = submission.plan
-        header = submission.header
-        layout = await self._layout(header, plan, submission.channel)
-        if shared_noise.settings_of(plan):
-            await self._check_first_version(token, header)
-        shares_weight = Allowance.of_token(token, plan).states_no_findings
-        training = Training(
-            samples=header.samples,
-            steps=header.report.steps,
-            patients=self._cohorts.patients(token, Split.TRAINING),
+        shares_weight = Allowance.of_token(token, submission.plan).states_no_findings
+        return Training(
+            samples=submission.header.samples,
+            steps=submission.header.report.steps,
+            sources=f"{self._cohorts.digest(token, Split.TRAINING)} {submission.filter_settings}",
             is_private=submission.loss[0] > 0,
             shares_weight=shares_weight,
             has_no_findings=shares_weight and self._quota.states_no_findings(token, is_claimed=False),
         )
+
+    async def _hold(self, submission: _Submission, training: Training, identity: tuple[object, ...]) -> HeldUpdate:
+        """Receive, filter and measure an update, and charge it if anything about it leaves before its sum."""
+        token = submission.token
+        header = submission.header
+        layout = await self._layout(header, submission.plan, submission.channel)
+        has_shared_noise = shared_noise.settings_of(submission.plan) is not None
+        if has_shared_noise:
+            await self._check_first_version(token, header)
         raw = await self._store(header, self._description(submission, "masked"), submission.context)
         # Continues if the trainer disconnects, so that the file is deleted.
         release, offer = await asyncio.shield(self._measure(submission, raw, layout, training))
-        facts = await self._charge(submission, release)
-        return self._masking.hold(token, identity, offer, _release_message(release, facts), facts)
+        if has_shared_noise:
+            return self._masking.hold(token, identity, offer, release, pb.Release(), {"round": header.round})
+        facts = await self._charge(submission, release, header.digest)
+        return self._masking.hold(token, identity, offer, release, _release_message(release, facts), facts)
 
     async def _measure(
         self, submission: _Submission, raw: Path, layout: Layout, training: Training
@@ -293,10 +307,14 @@ class Submissions:
     async def _send_masked(self, submission: _Submission, held: HeldUpdate, joined: Sum) -> pb.UpdateReply:
         header = pb.UpdateHeader()
         header.CopyFrom(submission.header)
-        header.release.CopyFrom(held.release)
+        facts = dict(held.facts)
+        if shared_noise.settings_of(submission.plan):
+            # Such a job has no filters, so the release is the trainer's file.
+            facts = await self._charge(submission, held.release, bytes.fromhex(held.release.digest))
+        header.release.CopyFrom(_release_message(held.release, facts))
         header.digest = joined.id
         header.nbytes = joined.vector.nbytes
-        facts: dict[str, JsonValue] = {**held.facts, "masked_with": {**joined.member.fingerprints}}
+        facts["masked_with"] = {**joined.member.fingerprints}
         if joined.record.abstaining:
             facts["abstaining"] = [*joined.record.abstaining]
         await self._record(submission, header, facts)
@@ -346,7 +364,7 @@ class Submissions:
     ) -> pb.UpdateReply:
         """Record an update in the ledger and the audit log, send it to the hub, and return the hub's reply."""
         # Both records come first, so that nothing leaves if either fails.
-        facts = await self._charge(submission, release) | {"masked_with": None}
+        facts = await self._charge(submission, release, submission.header.digest) | {"masked_with": None}
         header = submission.header
         header.release.CopyFrom(_release_message(release, facts))
         header.digest = bytes.fromhex(release.digest)
@@ -378,8 +396,11 @@ class Submissions:
         finally:
             call.cancel()
 
-    async def _charge(self, submission: _Submission, release: Release) -> dict[str, JsonValue]:
-        """Record an update's privacy loss in the ledger, and return the audit log's facts about the update's cost."""
+    async def _charge(self, submission: _Submission, release: Release, trained: bytes) -> dict[str, JsonValue]:
+        """Record an update's privacy loss in the ledger, and return the audit log's facts about the update's cost.
+
+        `trained` is the digest of the trainer's file.
+        """
         token = submission.token
         plan = submission.plan
         header = submission.header
@@ -388,7 +409,7 @@ class Submissions:
             self._ledger.charge_update,
             token,
             header.round,
-            digest=header.digest.hex(),
+            digest=trained.hex(),
             released=release.digest,
             cost=release.cost,
             loss=submission.loss,
@@ -478,7 +499,7 @@ class Submissions:
         """
         token = submission.token
         header = submission.header
-        settings = json.dumps([rule.model_dump(mode="json") for rule in submission.filters], sort_keys=True)
+        settings = submission.filter_settings
         # A sum that is repeated in a new attempt must not differ by one site's noise.
         attempt = 0 if submission.plan.aggregation.is_secure else token.attempt
         return derive_key(

@@ -131,7 +131,7 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
     missing: list[SentUpdate | SentScores] = []
     for record in records:
         facts = record["facts"]
-        if record["event"] in ("ready", "update"):
+        if is_charged(record["event"], facts):
             file = (facts["job_uid"], facts["attempt"], facts["round"], facts.get("charged_as", facts["digest"]))
             identity = identify_update(facts)
             # With `charged_as`, the noisy values of an earlier record were masked again.
@@ -149,6 +149,11 @@ def find_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> list
                 loss = (facts["scores_epsilon"], facts["scores_delta"])
                 missing.append(SentScores(facts["dataset"], facts["job_uid"], *scores, loss))
     return missing
+
+
+def is_charged(event: str, facts: Mapping[str, Any]) -> bool:
+    """Return whether an audit record has the cost of an update. With shared noise, a `ready` one has cost nothing."""
+    return event == "update" or (event == "ready" and "digest" in facts)
 
 
 def identify_update(facts: Mapping[str, Any]) -> str:

@@ -44,6 +44,7 @@ class SplitSize:
         changed_in_study: the fewest training patients by which the job differs from an earlier one of its study.
         is_cohort_corrected: whether a case of any split has other scans or labels than at the job's start.
         altered: the split's cases that are missing or corrected.
+        digest: changes when one of the split's cases leaves or is corrected.
     """
 
     patients: int
@@ -55,6 +56,7 @@ class SplitSize:
     changed_in_study: int = 0
     is_cohort_corrected: bool = False
     altered: tuple[str, ...] = ()
+    digest: str = ""
 
     @classmethod
     def of(cls, cohort: Cohort, split: Split) -> SplitSize:
@@ -65,6 +67,8 @@ class SplitSize:
         is_corrected = bool(cohort.changes.changed_scans or cohort.changes.changed_labels)
         # A stored cohort may name no cases. The counts show its missing ones, but not its corrected ones.
         altered = altered_cases(cohort) if is_corrected else set(cohort.altered)
+        used = (member for member in cohort.members if member.split == split and not member.has_left)
+        contents = sorted((member.case, member.last_content, member.case in altered) for member in used)
         return cls(
             patients=len(counts),
             has_departures=has_departures,
@@ -74,6 +78,7 @@ class SplitSize:
             cases_by_patient=by_patient,
             is_cohort_corrected=is_corrected,
             altered=tuple(member.case for member in cohort.members if member.split == split and member.case in altered),
+            digest=hashlib.sha256(repr(contents).encode()).hexdigest(),
         )
 
     def count_for(self, patients: int, total: int) -> int:

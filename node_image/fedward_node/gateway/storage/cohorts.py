@@ -108,6 +108,10 @@ class Cohorts:
         """Return the number of patients in one split of a job's cohort; 0 if the job has no cohort."""
         return self._size(token, split).patients
 
+    def digest(self, token: JobToken, split: Split) -> str:
+        """Return a text that changes when a case of this split leaves or is corrected."""
+        return self._size(token, split).digest
+
     def is_too_small(self, token: JobToken, split: Split) -> bool:
         """Return whether a job has a cohort in which this split has fewer than `minCases` patients, or none."""
         size = self._size(token, split)

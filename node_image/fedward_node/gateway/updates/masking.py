@@ -35,6 +35,7 @@ class Sum:
 
     Attributes:
         healthy: The members that have no findings, and do not abstain.
+        is_repeat: Whether any member has helped to open this sum before. That need not have taken this site's shares.
         weight: The site's weight in the sum; None until its update can be masked.
         answers: Each step that the hub has sent, with the site's answer, which is repeated after an interruption.
     """
@@ -44,6 +45,7 @@ class Sum:
     vector: secagg.UpdateVector
     record: SumRecord
     healthy: frozenset[str] = frozenset()
+    is_repeat: bool = False
     weight: float | None = None
     answers: dict[int, tuple[pb.SumStep, bytes]] = field(default_factory=dict)
 
@@ -65,9 +67,7 @@ class Masking:
         self._records = records
         self._certificate = certificate
         self._site = certificate().identity.name
-        self._size = (offer.plan.counted_cases(offer.training.samples), offer.training.patients)
-        # A model stays the same if all updates are zeros, and those need no protection.
-        self._model = offer.model_digest if any(offer.peaks.values()) else None
+        self._basis = offer.training.basis
         self._proposal: tuple[pb.RoundTerms, pb.Readiness] | None = None
         self._lock = threading.Lock()
 
@@ -105,7 +105,11 @@ class Masking:
             offset += words.nbytes
 
     def _earlier(self) -> list[SumRecord]:
-        return self._records.earlier(self._plan, self.offer.round, self._model)
+        return self._records.earlier(self._plan, self.offer.round, self.offer.model_digest)
+
+    def _store(self, joined: Sum, record: SumRecord) -> None:
+        is_zero = joined.vector.is_zero(self.offer.peaks, self.offer.weight)
+        self._records.add(self._plan, self.offer.round, record, is_zero=is_zero)
 
     def _report(self, terms: pb.RoundTerms) -> pb.Readiness:
         vector = self.offer.vector(terms)
@@ -119,7 +123,7 @@ class Masking:
             if record.is_opened:
                 ready.earlier.CopyFrom(record.roster)
             # Also without this site's shares, the other members may have opened the sum.
-            ready.has_changed |= not record.has_size(self._size)
+            ready.has_changed |= not record.has_basis(self._basis)
         self._proposal = (terms, ready)
         return ready
 
@@ -149,7 +153,12 @@ class Masking:
             raise ValueError(f"fewer than {FEWEST_SUMMANDS} updates would not hide each other")
         if self._site not in abstaining and not self.offer.fits(terms, *self._proposal):
             raise ValueError("the update does not fit the sum's encoding")
-        record = SumRecord(members=tuple(sorted(members)), abstaining=tuple(sorted(abstaining)), size=self._size)
+        record = SumRecord(
+            members=tuple(sorted(members)),
+            abstaining=tuple(sorted(abstaining)),
+            model=terms.model_digest.hex(),
+            basis=self._basis,
+        )
         if not all(each.allows(record) for each in self._earlier()):
             raise ValueError("the update is in a sum with other members or weights, which may have been opened")
         vector = self.offer.vector(terms)
@@ -175,7 +184,7 @@ class Masking:
                 return b""
             case Step.REVEAL:
                 opened = joined.record.model_copy(update={"is_opened": True})
-                self._records.add(self._plan, self.offer.round, self._model, opened)
+                self._store(joined, opened)
                 return joined.member.reveal()
             case _:
                 raise ValueError("unknown step")
@@ -183,14 +192,16 @@ class Masking:
     def _share(self, joined: Sum, posts: Mapping[str, bytes]) -> bytes:
         claims = {site: pb.RoundClaims.FromString(text) for site, text in joined.member.meet(posts).items()}
         earlier = self._earlier()
-        if any(claim.is_repeat for claim in claims.values()) and not all(each.has_size(self._size) for each in earlier):
+        joined.is_repeat = any(claim.is_repeat for claim in claims.values())
+        if joined.is_repeat and not all(each.has_basis(self._basis) for each in earlier):
             raise ValueError("the other members have opened this sum before, when the site had other cases")
-        abstains = self._site in joined.record.abstaining
-        if abstains and not any(self._site in each.abstaining for each in earlier):
-            others = [claim.length for site, claim in claims.items() if site != self._site]
-            if not secagg.stands_out(self.offer.length, others):
-                raise ValueError("the hub leaves out a sound update")
-        contributing = claims.keys() - set(joined.record.abstaining)
+        record = joined.record
+        abstains = self._site in record.abstaining
+        contributing = claims.keys() - set(record.abstaining)
+        has_abstained = any((each.model, each.roster) == (record.model, record.roster) for each in earlier)
+        lengths = [claims[site].length for site in contributing]
+        if abstains and not has_abstained and not secagg.stands_out(self.offer.length, lengths):
+            raise ValueError("the hub leaves out a sound update")
         joined.healthy = frozenset(site for site in contributing if claims[site].has_no_findings)
         training = self.offer.training
         weight = self.offer.weight if training.shares_weight and not abstains else 0
@@ -201,10 +212,8 @@ class Masking:
         aside = joined.member.receive(shares)
         record = joined.record
         # With another factor, two sums of the same members would differ by this site's update alone.
-        # The other members may have opened the first without this site's shares.
-        earlier = sorted(self._earlier(), key=lambda each: not each.is_opened)
-        repeated = [each.factor for each in earlier if each.roster == record.roster and each.has_size(self._size)]
-        if repeated and repeated[0] is not None:
+        repeated = [each.factor for each in self._earlier() if each.roster == record.roster]
+        if joined.is_repeat and repeated and repeated[0] is not None:
             factor = repeated[0]
         elif self._site in record.abstaining:
             factor = 0.0
@@ -217,5 +226,5 @@ class Masking:
         else:
             factor = 1.0
         joined.record = record.model_copy(update={"factor": factor})
-        self._records.add(self._plan, self.offer.round, self._model, joined.record)
+        self._store(joined, joined.record)
         joined.weight = self.offer.weight * factor

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -23,7 +24,7 @@ class Training:
     Attributes:
         samples: The training cases that the trainer has reported.
         steps: Its optimiser steps; 0 if unknown.
-        patients: The training patients of the job's cohort; 0 without a cohort.
+        sources: Describes the cohort's training cases and the filters, which shape the update besides the model.
         is_private: Whether the trainer has added noise.
         shares_weight: Whether the policy lets the site's weight count in the sums that sites without findings read.
         has_no_findings: Whether the gateway has announced that to the hub.
@@ -31,10 +32,15 @@ class Training:
 
     samples: int
     steps: int = 0
-    patients: int = 0
+    sources: str = ""
     is_private: bool = False
     shares_weight: bool = False
     has_no_findings: bool = False
+
+    @property
+    def basis(self) -> str:
+        """Is equal if an update that is trained again counts as the same. On a GPU, its values differ each time."""
+        return hashlib.sha256(repr((self.samples, self.sources)).encode()).hexdigest()
 
 
 @dataclass(frozen=True, slots=True)

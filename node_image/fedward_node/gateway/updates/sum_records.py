@@ -30,7 +30,8 @@ class SumRecord(BaseModel):
 
     Attributes:
         members: In the order of their names, like `abstaining`.
-        size: The site's counted cases and its patients; None if the record lacks them.
+        model: The digest of the model that the update was trained from, in hexadecimal.
+        basis: That of the update's `Training`; None if the record lacks it.
         factor: What has lowered the weight of a site without findings; None if the record lacks it.
         is_opened: Whether the site has revealed its shares, so that the hub may have read the sum.
     """
@@ -39,7 +40,8 @@ class SumRecord(BaseModel):
 
     members: tuple[str, ...]
     abstaining: tuple[str, ...] = ()
-    size: tuple[int, int] | None = None
+    model: str = ""
+    basis: str | None = None
     factor: float | None = None
     is_opened: bool = False
 
@@ -47,12 +49,12 @@ class SumRecord(BaseModel):
     def roster(self) -> pb.Roster:
         return pb.Roster(members=self.members, abstaining=self.abstaining)
 
-    def has_size(self, size: tuple[int, int] | None) -> bool:
-        return self.size in (None, size)
+    def has_basis(self, basis: str | None) -> bool:
+        return self.basis in (None, basis)
 
     def allows(self, other: SumRecord) -> bool:
         """Return whether the same update may also enter the sum `other`."""
-        return not self.is_opened or (self.roster == other.roster and self.has_size(other.size))
+        return not self.is_opened or (self.roster == other.roster and self.has_basis(other.basis))
 
 
 class SumRecords:
@@ -65,17 +67,20 @@ class SumRecords:
         with self._connection() as connection:
             connection.executescript(_SCHEMA)
 
-    def earlier(self, plan: Plan, round_number: int, model: bytes | None) -> list[SumRecord]:
+    def earlier(self, plan: Plan, round_number: int, model: bytes) -> list[SumRecord]:
         """Return the opened sums of this round or model, and this round's latest sum if it was not opened."""
         with self._connection() as connection:
             return self._earlier(connection, plan, round_number, model)
 
-    def add(self, plan: Plan, round_number: int, model: bytes | None, record: SumRecord) -> None:
+    def add(self, plan: Plan, round_number: int, record: SumRecord, *, is_zero: bool) -> None:
         """Record a sum durably, unless the round has an opened one.
+
+        If the site adds only zeros, the model can stay the same, and must not bind the next round's sum.
 
         Raises:
             ValueError: the update is in another sum that may have been opened.
         """
+        model = bytes.fromhex(record.model)
         with self._connection() as connection:
             connection.execute("BEGIN IMMEDIATE")
             earlier = self._earlier(connection, plan, round_number, model)
@@ -85,7 +90,8 @@ class SumRecords:
                 # The rows of models stay, because the hub could send each of them again in another round.
                 query = "DELETE FROM sums WHERE job = ? AND round = ? AND opened_model IS NULL"
                 connection.execute(query, (plan.job.uid, round_number))
-                row = (plan.job.uid, round_number, model if record.is_opened else None, record.model_dump_json())
+                opened_model = model if record.is_opened and not is_zero else None
+                row = (plan.job.uid, round_number, opened_model, record.model_dump_json())
                 connection.execute("INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?)", row)
             connection.execute("COMMIT")
 
@@ -100,9 +106,7 @@ class SumRecords:
             query = "SELECT 1 FROM compactions WHERE (job, round, digest) = (?, ?, ?)"
             return connection.execute(query, row).fetchone() is not None
 
-    def _earlier(
-        self, connection: sqlite3.Connection, plan: Plan, round_number: int, model: bytes | None
-    ) -> list[SumRecord]:
+    def _earlier(self, connection: sqlite3.Connection, plan: Plan, round_number: int, model: bytes) -> list[SumRecord]:
         query = "SELECT record FROM sums WHERE job = ? AND (round = ? OR opened_model = ?)"
         rows = connection.execute(query, (plan.job.uid, round_number, model))
         records = [SumRecord.model_validate_json(text) for (text,) in rows]

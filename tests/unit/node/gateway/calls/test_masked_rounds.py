@@ -4,13 +4,13 @@ import grpc
 import numpy as np
 import pytest
 from tests.unit.node.factories import SITE
-from tests.unit.node.gateway.updates.secure_rounds import PLAN, SITES, Connected, Round, Step, leaving
+from tests.unit.node.gateway.updates.secure_rounds import PLAN, SHARED, SITES, Connected, Round, Step, leaving
 
 from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.integrity.continuity import find_uncharged
 from fedward_node.gateway.limits.disclosure import RULES, Audited
 from fedward_protocol.job_token import Budget
-from fedward_protocol.plan import GaussianNoise, Privacy
+from fedward_protocol.plan import GaussianNoise, NormClip, Privacy
 from fedward_protocol.reasons import Reason
 from fedward_protocol.secure_aggregation import Compaction
 from fedward_protocol.wire import federation_pb2 as pb
@@ -116,6 +116,40 @@ async def test_a_policy_that_asks_for_noise_keeps_the_sites_weight_from_the_othe
     assert round_.weight == pytest.approx(111 + 91 / 7)
 
 
+async def test_a_sum_is_not_repeated_after_the_policy_has_added_a_filter(site, round_, connect):
+    (await connect()).submit()
+    await round_.mean()
+    site.required_filters = (NormClip(name="normClip", max_norm=1.0),)
+    (await connect(attempt=2)).submit()
+    assert (await round_.ready()).has_changed
+    assert await leaving(round_.mean()) == (SITE, Step.KEYS)
+
+
+async def test_a_noisy_update_that_is_trained_again_while_it_waits_is_charged_once(site, round_, connect):
+    (await connect()).submit(epsilon=1.0, delta=1e-5)
+    await round_.ready()
+    first = round_.updates[SITE]
+    round_.changes[SITE] = ANOTHER
+    (await connect()).submit(epsilon=1.0, delta=1e-5)
+
+    mean = await round_.mean()
+
+    round_.updates[SITE] = first
+    np.testing.assert_allclose(mean["b"], round_.plain_mean("b"), atol=1e-5)
+    assert site.audit.of("update")[0]["reported_spent_epsilon"] == 1.0
+
+
+async def test_with_shared_noise_an_update_is_charged_only_when_it_is_masked(site, round_, connect):
+    (await connect(SHARED)).submit(epsilon=1.0, delta=1e-5)
+    await round_.ready()
+    assert ledger_of(site).count_releases() == 0
+    round_.changes[SITE] = ANOTHER
+    (await connect(SHARED, attempt=2)).submit(epsilon=1.0, delta=1e-5)
+
+    assert await leaving(round_.mean()) is None
+    assert ledger_of(site).count_releases() == 1
+
+
 # ---------------------------------------------------------------- records come first
 
 
@@ -176,7 +210,8 @@ async def test_a_ledger_that_is_rebuilt_from_the_log_has_each_reported_update(
     site, round_, connect, tmp_path, is_summed
 ):
     for attempt, round_.changes[SITE] in ((1, {}), (1, {"b": np.full((3, 2), 1e4, "f4")}), (2, {})):
-        (await connect(NOISY, attempt)).submit(epsilon=1, delta=1e-6)
+        # Only after a rejection does a second noisy update replace the first.
+        (await connect(NOISY, attempt)).submit(epsilon=1, delta=1e-6, rejections=len(round_.changes[SITE]))
         round_.ranges = [0, 0]
         await round_.ready()
         round_.ranges = [4, 4]

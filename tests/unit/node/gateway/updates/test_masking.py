@@ -153,6 +153,12 @@ async def test_a_site_with_a_sound_update_refuses_to_abstain(round_):
     assert await leaving(round_.agree(abstaining=["east"])) == ("east", Step.SHARES)
 
 
+async def test_members_that_claim_tiny_updates_cannot_make_sound_sites_abstain(round_):
+    zeros = {"w": np.zeros(round_.size, "f4"), "b": np.zeros((3, 2), "f4")}
+    round_.changes = {"north": zeros, "south": zeros}
+    assert await leaving(round_.agree(abstaining=["central", "east"])) == ("central", Step.SHARES)
+
+
 async def test_lengths_go_to_the_other_members_only_if_one_is_to_abstain(round_):
     await round_.agree(until=Step.KEYS)
     assert not any(pb.SumKeys.FromString(post).claims for post in round_.posts[Step.KEYS].values())

@@ -52,8 +52,8 @@ async def test_of_two_sums_that_are_masked_at_once_only_one_is_opened(round_):
     assert first.answer(reveal).is_out
 
 
-@pytest.mark.parametrize("change", [{"samples": 19}, {"patients": 7}])
-async def test_a_site_with_other_cases_or_patients_does_not_repeat_a_sum(round_, change):
+@pytest.mark.parametrize("change", [{"samples": 19}, {"sources": "another cohort"}])
+async def test_a_site_with_other_cases_does_not_repeat_a_sum(round_, change):
     await round_.mean()
     round_.training[SITE] = change
     round_.train()
@@ -78,6 +78,43 @@ async def test_a_site_abstains_from_a_repeated_sum_exactly_if_it_did_from_the_fi
 
     assert await leaving(round_.mean()) == ("central", Step.KEYS)
     assert np.array_equal((await round_.mean(abstaining=[SITE]))["w"], first["w"])
+
+
+async def test_a_case_beyond_the_weights_cap_counts_as_a_change(round_):
+    round_.plan = PLAN.model_copy(update={"training": PLAN.training.model_copy(update={"weight_cap": 100})})
+    round_.train()
+    await round_.mean()
+    round_.training["south"] = {"samples": SAMPLES["south"] - 1}
+    round_.train()
+    assert (await round_.ready("south")).has_changed
+
+
+@pytest.mark.parametrize("is_opened", [False, True])
+async def test_an_explosion_on_one_model_does_not_make_a_site_abstain_on_another(round_, is_opened):
+    round_.changes[SITE] = {"b": np.full((3, 2), 1e5, "f4")}
+    await (round_.mean if is_opened else round_.agree)(abstaining=[SITE])
+    round_.changes = {}
+    begin(round_, 1, model=2)
+    assert await leaving(round_.mean(abstaining=[SITE])) == (SITE, Step.SHARES)
+
+
+async def test_updates_that_are_rounded_to_zeros_are_followed_by_any_sum(round_):
+    tiny = {"w": np.full(round_.size, 1e-12, "f4"), "b": np.zeros((3, 2), "f4")}
+    round_.changes = dict.fromkeys(SITES, tiny)
+    assert not (await round_.mean())["w"].any()
+    round_.round = 2
+    round_.train()
+    assert await leaving(round_.mean(SITES[:4])) is None
+
+
+async def test_a_void_sum_does_not_fix_the_weight_of_a_site_without_findings(round_):
+    round_.training["south"] = {"has_no_findings": True}
+    round_.train()
+    await round_.agree()
+    round_.training[SITE] = {"samples": SAMPLES[SITE] + 70}
+    round_.train()
+    await round_.mean()
+    assert round_.weight == pytest.approx((111 + 70) * 8 / 7)
 
 
 def begin(round_, number, model):
