@@ -161,7 +161,7 @@ def _why_blocked(state: JobState, masking: Masking, away: Collection[str], now: 
         absent = [site for site in awaited_members(state) if site in away and site not in lost]
         if absent and len(masking.members) - len(lost) - len(absent) < state.plan.rounds.quorum:
             return f"the sum of round {state.round} is being opened; bring back {', '.join(absent)}, or {new_job}"
-    if len(masking.voided) > _FREE_VOIDS:
+    if len(masking.voided) > _FREE_VOIDS and state.sum_step < Step.MASK:
         sites = ", ".join(masking.voided[-1].missing)
         return f"{len(masking.voided)} sums of round {state.round} were void; see the gateway's log at {sites}"
     return ""

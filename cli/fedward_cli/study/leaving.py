@@ -280,7 +280,7 @@ def _before_sums(plan: Plan) -> Iterator[Leaving]:
         facts = ("rounded_norm", "exceeds_model", "missing_bits", "needs_full_encoding")
         protection = "rounded; the other hospitals see the first if an absurdly long update is left out"
         yield Leaving(what, "before each update, even if no sum follows", protection, facts, plan.rounds.count)
-    what = "The hospitals of an earlier sum with this update, and whether your weight has changed since"
+    what = "The hospitals of an earlier sum with this update, and whether your cases or filters have changed since"
     yield Leaving(what, "if a round is repeated", "no number of cases", ("summed_before_with", "has_changed"))
 
 

@@ -364,9 +364,7 @@ class Agent:
         _log.info("round begins", extra={"model": instruction.model.digest.hex()[:12]})
         self._state.tidy(instruction.round)
         stored = await asyncio.to_thread(self._state.update, instruction.round, instruction.model.digest)
-        if stored is not None and stored.rejections < instruction.rejections:
-            stored = None  # the hub has refused it, and the hospital may have repaired the cause since
-        header = stored or await self._make_update(instruction)
+        header = stored if stored and self._is_current(stored, instruction) else await self._make_update(instruction)
         # The update may come from an earlier attempt that started from the same checkpoint.
         header.job.CopyFrom(self._job)
         self._activity.end()
@@ -374,6 +372,15 @@ class Agent:
         path = self._state.update_path(instruction.round)
         cases = detach_cases(header.report)
         await self._retry(lambda token: self._gateway.submit(token, header, path, cases))
+
+    def _is_current(self, stored: pb.UpdateHeader, instruction: pb.Train) -> bool:
+        if stored.rejections < instruction.rejections:
+            return False  # the hub has refused it, and the hospital may have repaired the cause since
+        # The gateway records a secure sum with the present cases, to decide whether it can be repeated.
+        return stored.cohort in ("", self._training_digest())
+
+    def _training_digest(self) -> str:
+        return self._cohort.training_digest if self._cohort and self._plan.aggregation.is_secure else ""
 
     async def _make_update(self, instruction: pb.Train) -> pb.UpdateHeader:
         """Fetch the model, have the program validate and train it, and store the update with its header."""
@@ -422,6 +429,7 @@ class Agent:
             epsilon=result.epsilon,
             delta=result.delta,
             rejections=instruction.rejections,
+            cohort=self._training_digest(),
             report=_build_report(result, fetch_s, evaluation if instruction.evaluate else None),
         )
         self._state.store_update(header)

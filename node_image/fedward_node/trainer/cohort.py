@@ -32,6 +32,9 @@ class CohortKeeper:
         data: the dataset's folder.
         state: the trainer's state folder.
         job_token: the job token's file. The site's key for pseudonyms is in the same folder.
+
+    Attributes:
+        training_digest: describes the training cases that the program has last reported; empty before that.
     """
 
     def __init__(self, gateway: GatewayClient, plan: Plan, data: Path, state: Path, job_token: Path) -> None:
@@ -43,6 +46,7 @@ class CohortKeeper:
         self._site_key = job_token.with_name(KEY_FILE)
         self._opt_outs = OptOutWatcher(data)
         self._reported = b""
+        self.training_digest = ""
 
     async def fetch(self, token: bytes) -> None:
         """Fetch the cohort from the gateway and write it, with its key, for the training program to read at its start.
@@ -90,6 +94,7 @@ class CohortKeeper:
         if uncovered is not None:
             raise uncovered
         self._reported = found
+        self.training_digest = cohort.digest_of(Split.TRAINING)
 
     async def finish(self) -> None:
         """At the job's end, erase all scores of single cases if the opt-out lists have changed since the last task.

@@ -139,7 +139,19 @@ def _serves(seen: Observed) -> bool:
 
 
 def _is_sum_blocked(seen: Observed) -> bool:
-    return seen.obstacle is not None and seen.obstacle.reason == Reason.SUM_BLOCKED
+    """Return whether a sum waits for a person, and not just for trainers that have made room for other jobs."""
+    if seen.obstacle is None or seen.obstacle.reason != Reason.SUM_BLOCKED:
+        return False
+    has_yielded = False
+    for site in quorum_sites(seen.sites or (), seen.spec.evaluation):
+        part = seen.site_jobs.get(site)
+        if part is None or not seen.connected.get(site):
+            return True
+        if part.reason == reasons.YIELDED:
+            has_yielded = True
+        elif part.state != reasons.TRAINING:
+            return True
+    return not has_yielded
 
 
 def _is_ending(seen: Observed) -> bool:

@@ -162,6 +162,13 @@ class Cohort:
         covered = Cohort(self.key, self.members).without_other_names()
         return hashlib.sha256(_COHORT.dump_json(covered, exclude_defaults=True, by_alias=True)).hexdigest()
 
+    def digest_of(self, split: Split) -> str:
+        """Return a text that changes when a case of this split leaves, goes missing or is corrected."""
+        altered = set(self.altered)
+        used = (member for member in self.members if member.split == split and not member.has_left)
+        contents = sorted((member.case, member.last_content, member.case in altered) for member in used)
+        return hashlib.sha256(repr(contents).encode()).hexdigest()
+
     def cases(self, split: Split) -> int:
         return sum(member.split == split and not member.has_left for member in self.members)
 

@@ -2257,6 +2257,7 @@ class UpdateHeader(_message.Message):
     EPSILON_FIELD_NUMBER: _builtins.int
     DELTA_FIELD_NUMBER: _builtins.int
     REJECTIONS_FIELD_NUMBER: _builtins.int
+    COHORT_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     round: _builtins.int
     digest: _builtins.bytes
@@ -2270,7 +2271,11 @@ class UpdateHeader(_message.Message):
     """Privacy loss of a patient in this job so far; from the trainer to its gateway, which does not pass it on."""
     delta: _builtins.float
     rejections: _builtins.int
-    """as in Train; the trainer stores it with the update, and the gateway does not pass it on"""
+    """The trainer stores these two with the update, and the gateway does not pass them on.
+    as in Train
+    """
+    cohort: _builtins.str
+    """with secure aggregation, a digest of the training cases"""
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
@@ -2294,10 +2299,11 @@ class UpdateHeader(_message.Message):
         epsilon: _builtins.float = ...,
         delta: _builtins.float = ...,
         rejections: _builtins.int = ...,
+        cohort: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "release", b"release", "report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "model_digest", b"model_digest", "nbytes", b"nbytes", "rejections", b"rejections", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cohort", b"cohort", "delta", b"delta", "digest", b"digest", "epsilon", b"epsilon", "job", b"job", "model_digest", b"model_digest", "nbytes", b"nbytes", "rejections", b"rejections", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

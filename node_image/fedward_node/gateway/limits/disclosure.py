@@ -133,6 +133,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "UpdateHeader.epsilon": Rule.DROPPED,
     "UpdateHeader.delta": Rule.DROPPED,
     "UpdateHeader.rejections": Rule.DROPPED,
+    "UpdateHeader.cohort": Rule.DROPPED,
     "UpdateReport.metrics": _audited("update", "metrics"),
     "UpdateReport.train_loss": _audited("update", "loss"),
     "UpdateReport.fetch_seconds": _audited("update", "seconds"),

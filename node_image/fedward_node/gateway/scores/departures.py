@@ -44,7 +44,7 @@ class SplitSize:
         changed_in_study: the fewest training patients by which the job differs from an earlier one of its study.
         is_cohort_corrected: whether a case of any split has other scans or labels than at the job's start.
         altered: the split's cases that are missing or corrected.
-        digest: changes when one of the split's cases leaves or is corrected.
+        digest: the cohort's `digest_of` the split.
     """
 
     patients: int
@@ -67,8 +67,6 @@ class SplitSize:
         is_corrected = bool(cohort.changes.changed_scans or cohort.changes.changed_labels)
         # A stored cohort may name no cases. The counts show its missing ones, but not its corrected ones.
         altered = altered_cases(cohort) if is_corrected else set(cohort.altered)
-        used = (member for member in cohort.members if member.split == split and not member.has_left)
-        contents = sorted((member.case, member.last_content, member.case in altered) for member in used)
         return cls(
             patients=len(counts),
             has_departures=has_departures,
@@ -78,7 +76,7 @@ class SplitSize:
             cases_by_patient=by_patient,
             is_cohort_corrected=is_corrected,
             altered=tuple(member.case for member in cohort.members if member.split == split and member.case in altered),
-            digest=hashlib.sha256(repr(contents).encode()).hexdigest(),
+            digest=cohort.digest_of(split),
         )
 
     def count_for(self, patients: int, total: int) -> int:

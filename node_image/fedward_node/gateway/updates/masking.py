@@ -153,11 +153,12 @@ class Masking:
             raise ValueError(f"fewer than {FEWEST_SUMMANDS} updates would not hide each other")
         if self._site not in abstaining and not self.offer.fits(terms, *self._proposal):
             raise ValueError("the update does not fit the sum's encoding")
+        basis = None if self._site in abstaining else self._basis  # zeros are the same for any cases
         record = SumRecord(
             members=tuple(sorted(members)),
             abstaining=tuple(sorted(abstaining)),
             model=terms.model_digest.hex(),
-            basis=self._basis,
+            basis=basis,
         )
         if not all(each.allows(record) for each in self._earlier()):
             raise ValueError("the update is in a sum with other members or weights, which may have been opened")
@@ -198,7 +199,10 @@ class Masking:
         record = joined.record
         abstains = self._site in record.abstaining
         contributing = claims.keys() - set(record.abstaining)
-        has_abstained = any((each.model, each.roster) == (record.model, record.roster) for each in earlier)
+        # A repeated sum needs the same abstentions, also where a GPU has given the earlier rounds other models.
+        has_abstained = any(
+            each.roster == record.roster and (each.is_opened or each.model == record.model) for each in earlier
+        )
         lengths = [claims[site].length for site in contributing]
         if abstains and not has_abstained and not secagg.stands_out(self.offer.length, lengths):
             raise ValueError("the hub leaves out a sound update")

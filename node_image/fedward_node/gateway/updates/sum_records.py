@@ -13,7 +13,7 @@ from pathlib import Path
 
 from pydantic import BaseModel, ConfigDict
 
-from fedward_node.gateway.migrations import delete_masking_secrets, read_last_sum
+from fedward_node.gateway.updates.migrations import delete_masking_secrets, read_last_sum
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
@@ -31,7 +31,7 @@ class SumRecord(BaseModel):
     Attributes:
         members: In the order of their names, like `abstaining`.
         model: The digest of the model that the update was trained from, in hexadecimal.
-        basis: That of the update's `Training`; None if the record lacks it.
+        basis: That of the update's `Training`; None if the site abstains, or the record lacks it.
         factor: What has lowered the weight of a site without findings; None if the record lacks it.
         is_opened: Whether the site has revealed its shares, so that the hub may have read the sum.
     """

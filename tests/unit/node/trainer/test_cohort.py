@@ -73,8 +73,10 @@ def start(site, data, tmp_path, monkeypatch):
                     await keeper.abandon(envelope)
                     raise
             await keeper.report(envelope)
+            start.digests.append(keeper.training_digest)
         return split
 
+    start.digests = []
     return start
 
 
@@ -92,6 +94,23 @@ async def test_added_cases_wait_and_move_nobody(site, data, start):
     fixed, grown = site.audit.of("cohort")
     assert fixed["patients"] == {"training": 9, "validation": 3, "test": 3}
     assert (fixed["waiting"], grown["waiting"], grown["digest"]) == (0, 10, fixed["digest"])
+
+
+async def test_an_update_counts_as_the_same_until_a_training_case_leaves_or_is_corrected(data, start):
+    first = await start()
+    nnunet(data, NAMES[15:])
+    correct(data, "mask", first["validation"][0])
+    await start()
+    correct(data, "mask", first["training"][0])
+    await start()
+    (data / "opt-out.txt").write_text(first["training"][1])
+    await start()
+    await start()
+
+    initial, other_changes, corrected, opted_out, restarted = start.digests
+    assert other_changes == initial
+    assert len({initial, corrected, opted_out}) == 3
+    assert restarted == opted_out
 
 
 async def test_the_gateway_holds_no_name_and_no_unkeyed_hash(site, start):

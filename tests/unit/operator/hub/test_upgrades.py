@@ -11,10 +11,12 @@ from tests.unit.operator.hub.factories import (
     connected,
     pod,
     progress,
+    site_job,
     site_jobs,
     spec,
 )
 
+from fedward_operator import reasons
 from fedward_operator.conditions import find
 from fedward_operator.hub.observed import Stage
 from fedward_operator.hub.queue import standing_of
@@ -94,6 +96,14 @@ def test_a_blocked_sum_is_shown_and_lets_other_jobs_have_the_slots():
     assert (job.status["state"], message(job)) == ("SumBlocked", "see east")
     assert demands(job.after(DAY_S, **MASKED | obstructed("SumBlocked"))) == {"standby"}
     assert demands(job.after(**MASKED)) == {"needed"}
+
+
+def test_a_blocked_sum_gets_its_slots_back_once_it_lacks_only_trainers_that_have_yielded():
+    blocked = MASKED | obstructed("SumBlocked")
+    job = SimulatedJob().started().after(**blocked).after(DAY_S, **blocked)
+    yielded = site_jobs(site_job("east", state="Queued", reason=reasons.YIELDED))
+
+    assert demands(job.after(**blocked | {"site_jobs": yielded})) == {"needed"}
 
 
 @pytest.mark.parametrize(

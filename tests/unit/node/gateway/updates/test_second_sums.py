@@ -89,13 +89,22 @@ async def test_a_case_beyond_the_weights_cap_counts_as_a_change(round_):
     assert (await round_.ready("south")).has_changed
 
 
-@pytest.mark.parametrize("is_opened", [False, True])
-async def test_an_explosion_on_one_model_does_not_make_a_site_abstain_on_another(round_, is_opened):
+async def test_a_void_sum_does_not_make_a_site_abstain_on_another_model(round_):
     round_.changes[SITE] = {"b": np.full((3, 2), 1e5, "f4")}
-    await (round_.mean if is_opened else round_.agree)(abstaining=[SITE])
+    await round_.agree(abstaining=[SITE])
     round_.changes = {}
     begin(round_, 1, model=2)
     assert await leaving(round_.mean(abstaining=[SITE])) == (SITE, Step.SHARES)
+
+
+async def test_a_repaired_site_abstains_again_from_a_repeated_round_with_another_model(round_):
+    round_.changes[SITE] = {"b": np.full((3, 2), 1e5, "f4")}
+    await round_.mean(abstaining=[SITE])
+    round_.changes = {}
+    round_.training[SITE] = {"samples": 19}
+    begin(round_, 1, model=2)
+    assert not (await round_.ready()).has_changed
+    assert await leaving(round_.mean(abstaining=[SITE])) is None
 
 
 async def test_updates_that_are_rounded_to_zeros_are_followed_by_any_sum(round_):
