@@ -6,6 +6,7 @@ plan, so validation, test and prediction all decide alike. `python -m bench head
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 from fedward_autoconfig.classification.class_counts import pooled_cases
@@ -14,6 +15,8 @@ from fedward_autoconfig.spec.draft import ConfigurationError, Draft
 
 EXPONENT = 1.0
 """The inverse share maximises the sum of the sensitivities, as the threshold of two classes does."""
+_WEIGHT_OF_RARE = 2
+"""The weight from which a class is rare. A target without such a class gets no weights."""
 
 
 def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:
@@ -39,7 +42,7 @@ def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:
                 "probable class shall be predicted"
             )
         weights = weights_for(pooled_cases(draft, pool, target))
-        if max(weights) > 1:
+        if max(weights) >= _WEIGHT_OF_RARE:
             chosen[target["name"]] = dict(zip(target["classes"], weights, strict=True))
     if chosen:
         reason = "rare classes count for more in the decision; set it to {} to predict the most probable class"
@@ -49,8 +52,13 @@ def choose_decision_weights(draft: Draft, pool: CombinedStatistics) -> None:
 def weights_for(cases: Sequence[float], exponent: float = EXPONENT) -> list[float]:
     """Return each class's weight, given its number of cases. The most common class has the weight 1.
 
-    A class without cases counts like the rarest other one. The weights have one significant digit, so that the other
-    hospitals and the model's recipients learn only rough shares.
+    A class without cases counts like the rarest other one. The weights are powers of √2, so that the other hospitals
+    and the model's recipients learn only rough shares, and a few cases more or less move a weight by one small step.
     """
     known = [count for count in cases if count] or [1]
-    return [float(f"{(max(known) / (count or min(known))) ** exponent:.1g}") for count in cases]
+    weights = []
+    for count in cases:
+        exact = (max(known) / (count or min(known))) ** exponent
+        steps = round(2 * math.log2(exact))
+        weights.append(float(f"{2 ** (steps / 2):.2g}"))
+    return weights

@@ -1,10 +1,13 @@
 """Where the weights of a decision among more than two classes come from, and which jobs keep them."""
 
+from itertools import pairwise
+
 import pytest
 from tests.unit.autoconfig.classification.factories import PICTURE, plan_for
 from tests.unit.autoconfig.earlier_models import SCORES, TARGETS, planned, trained, without
 from tests.unit.autoconfig.factories import site
 
+from fedward_autoconfig.classification.decision_weights import weights_for
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_protocol.classifier import weights_by_target
 
@@ -20,7 +23,7 @@ def listing(classes):
 
 
 SKEWED = with_cases(a=810, b=50, c=10)
-WEIGHTS = {0: (1, 20, 80)}
+WEIGHTS = {0: (1, 16, 91)}
 
 
 def test_the_cases_of_all_sites_give_the_weights():
@@ -31,15 +34,21 @@ def test_one_more_patient_does_not_show_in_the_weights():
     assert weights_by_target(plan_for(with_cases(a=810, b=51, c=10)).data) == WEIGHTS
 
 
+def test_one_more_case_changes_a_weight_by_at_most_half():
+    weights = [weights_for([800, count])[1] for count in range(5, 800)]
+
+    assert max(before / after for before, after in pairwise(weights)) <= 1.5
+
+
 def test_a_withheld_count_and_a_class_that_no_site_names_get_about_their_true_weights():
     # The site has 10 cases of c and 2 of d.
     plan = plan_for(with_cases(872, a=810, b=50, c=None), data=listing("abcd"), min_cases=5)
 
-    assert weights_by_target(plan.data)[0] == pytest.approx((1, 20, 81, 405), rel=0.3)
+    assert weights_by_target(plan.data)[0] == pytest.approx((1, 16, 81, 405), rel=0.3)
 
 
 def test_a_class_without_cases_counts_like_the_rarest():
-    assert weights_by_target(plan_for(SKEWED, data=listing("abcd")).data) == {0: (1, 20, 80, 80)}
+    assert weights_by_target(plan_for(SKEWED, data=listing("abcd")).data) == {0: (1, 16, 91, 91)}
 
 
 def test_classes_that_no_site_counts_need_given_weights():
@@ -56,14 +65,14 @@ def test_a_class_that_most_sites_are_too_small_to_name_is_not_taken_for_much_rar
 
     (weights,) = weights_by_target(plan_for(*sites, data=listing("abc"), min_cases=5).data).values()
 
-    assert weights[:2] == (1, 3)
+    assert weights[:2] == (1, 2.8)
     assert 0.5 < weights[2] / (780 / 53) < 2
 
 
 def test_a_site_whose_counts_add_up_hides_no_rare_cases():
     sites = [SKEWED, *[with_cases(a=10, b=10)] * 9]
 
-    assert weights_by_target(plan_for(*sites, min_cases=5).data) == {0: (1, 6, 90)}
+    assert weights_by_target(plan_for(*sites, min_cases=5).data) == {0: (1, 5.7, 91)}
 
 
 @pytest.mark.parametrize(
