@@ -16,6 +16,8 @@ from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
 from fedward_protocol.plan import Data, Target
 from fedward_protocol.splits import Split
 
+VERY_LIKELY = 0.9
+"""The probability from which a plan relies on validation scores."""
 _MAX_LACKING = 10_000_000
 
 
@@ -110,24 +112,44 @@ def chance_of_smallest_size(sites: Iterable[SiteSize], labels: Sequence[str], da
     """
     wanted = set(map(label_name, labels))
     has_healthy = False
-    lacks_ill = 1.0
-    lacks_healthy = 1.0
+    shares = []
     for site in sites:
         statistics = site.statistics
         if statistics is None or any(not each.drawn and label_name(each.name) in wanted for each in statistics.labels):
             continue
         share = _region_share(labels, statistics, site.min_cases)
+        has_healthy |= round((1 - share) * site.patients) >= site.smallest_group
+        shares.append((site, share))
+    return _chance_of_both(shares, data) if has_healthy else None
+
+
+def chance_of_threshold(sites: Iterable[SiteSize], target: Target, data: Data, usual_share: float) -> float:
+    """Return the probability that the validation scores of both classes of a target leave some site.
+
+    A site that does not count the classes is assumed to have the `usual_share` of positive cases.
+    """
+    shares = []
+    for site in sites:
+        own = list(_class_shares(target, site.statistics, site.min_cases)) if site.statistics else []
+        shares.append((site, own[1] if own else usual_share))
+    return _chance_of_both(shares, data)
+
+
+def _chance_of_both(shares: Iterable[tuple[SiteSize, float]], data: Data) -> float:
+    """Return the probability that scores of ill and of healthy validation patients leave, given the ill's shares."""
+    lacks_ill = 1.0
+    lacks_healthy = 1.0
+    for site, share in shares:
         fewest = site.smallest_group
-        has_healthy |= round((1 - share) * site.patients) >= fewest
         group = site.sizes(data).validation
         if group < fewest:
             continue
-        # The sizes leave if the ill and the healthy patients are each either enough or absent.
+        # The scores leave if the ill and the healthy patients are each either enough or absent.
         fewer_ill = partial(_chance_of_fewer, share=share, group=group, patients=site.patients)
         of_both = max(fewer_ill(group - fewest + 1) - fewer_ill(fewest), 0.0)
         lacks_ill *= fewer_ill(group) - of_both
         lacks_healthy *= 1 - fewer_ill(1) - of_both
-    return 1 - max(lacks_ill, lacks_healthy) if has_healthy else None
+    return 1 - max(lacks_ill, lacks_healthy)
 
 
 def _region_share(labels: Sequence[str], site: Statistics, min_cases: int) -> float:

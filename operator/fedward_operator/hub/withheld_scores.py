@@ -6,7 +6,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from fedward_autoconfig.small_sites import SiteSize, chance_of_scores, chance_of_smallest_size, chances_of_regions
+from fedward_autoconfig.small_sites import (
+    VERY_LIKELY,
+    SiteSize,
+    chance_of_scores,
+    chance_of_smallest_size,
+    chances_of_regions,
+)
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.typed_dicts import SiteOutlookDict
 from fedward_protocol.classifier import threshold_from_share
@@ -19,7 +25,6 @@ from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
 _CERTAIN = 0.999
-_VERY_LIKELY = 0.9
 _LIKELY = 0.5
 _MAX_REGIONS = 3
 _FEW_OF_A_CLASS = "too few of a class"
@@ -236,7 +241,7 @@ class Outlook:
             if region not in sized_regions(plan) or region in (plan.data.smallest_sizes or ()):
                 continue
             chance = chance_of_smallest_size(sites, labels, plan.data)
-            if chance is not None and chance < _VERY_LIKELY:
+            if chance is not None and chance < VERY_LIKELY:
                 doubtful.append(region)
         if doubtful:
             statement = (

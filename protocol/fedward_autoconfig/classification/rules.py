@@ -23,7 +23,7 @@ from fedward_autoconfig.classification.picture_size import (
     choose_volume_size,
 )
 from fedward_autoconfig.classification.targets import choose_classes
-from fedward_autoconfig.classification.thresholds import choose_positive_shares
+from fedward_autoconfig.classification.thresholds import check_tunable_thresholds, choose_positive_shares
 from fedward_autoconfig.footprint import halves_features
 from fedward_autoconfig.inputs.channels import (
     GREY,
@@ -156,6 +156,7 @@ def _configure_whole_backbone(
     _choose_augmentation(draft, _AUGMENTATION | {"probability": 0.8})
     _choose_samples(draft, pool)
     choose_score_noise(draft, CLASSIFICATION, max(samples))
+    check_tunable_thresholds(draft, pool)
     choose_prediction_checks(draft)
     choose_secure_sum(draft, samples)
 
@@ -180,6 +181,7 @@ def _configure_frozen_blocks(
     choose_score_noise(draft, CLASSIFICATION, max(samples))
     choose_prediction_checks(draft)
     if not architecture.is_frozen:
+        check_tunable_thresholds(draft, pool)
         _choose_trained_tensors(draft, architecture)
         _choose_samples(draft, pool)
     choose_secure_sum(draft, samples)

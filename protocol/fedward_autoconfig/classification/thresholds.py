@@ -1,4 +1,4 @@
-"""Let a linear head predict the positive one of two classes from that class's share of the cases.
+"""Give a classifier of two classes its threshold: a linear head predicts the positive one from that class's share.
 
 For calibrated probabilities, this threshold maximises the sum of sensitivity and specificity. The best threshold on the
 validation patients aims at the same, but depends on who was drawn. `python -m bench thresholds` compares the two.
@@ -11,14 +11,17 @@ from __future__ import annotations
 
 from fedward_autoconfig.classification.class_counts import pooled_cases
 from fedward_autoconfig.inputs.combined_statistics import CombinedStatistics
-from fedward_autoconfig.spec.draft import Draft
-from fedward_protocol.classifier import rounds_per_penalty
+from fedward_autoconfig.small_sites import VERY_LIKELY, chance_of_threshold
+from fedward_autoconfig.spec.draft import ConfigurationError, Draft, show_names
+from fedward_protocol.classifier import THRESHOLD, rounds_per_penalty, threshold_from_share
 from fedward_protocol.plan import Data
 
 _MAX_UNCOUNTED = 0.1
 """A share is known if the sites that count no classes could enlarge the rarer class by at most this fraction."""
 _ROUNDS_TO_CALIBRATE = 20
 """The rounds in which a head's bias reaches the classes' shares. After half as many, all cases can lie on one side."""
+_BALANCED = 0.4
+"""The share of the rarer class from which the threshold needs no tuning."""
 
 
 def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
@@ -42,6 +45,37 @@ def choose_positive_shares(draft: Draft, pool: CombinedStatistics) -> None:
     if shares:
         reason = "the positive class's share of the cases; set it to {} to let the validation patients choose"
         draft.choose("data.positiveShares", shares, reason)
+
+
+def check_tunable_thresholds(draft: Draft, pool: CombinedStatistics) -> None:
+    """Refuse a fine-tuning for two unequal classes if `minCases` may keep validation from tuning its threshold.
+
+    Such a network misses most cases of the rarer class at 0.5, and also at that class's share.
+
+    Raises:
+        ConfigurationError: the job needs more validation patients, a linear head, or a given threshold.
+    """
+    is_limited = any(site.min_cases > 1 for site in draft.site_sizes)
+    if draft.only_evaluates or draft.has_noise or not is_limited:
+        return
+    data = Data.model_validate(draft.get("data"))
+    untuned = []
+    for target in data.targets or ():
+        if len(target.classes or ()) != 2 or target.threshold is not None or threshold_from_share(data, target):
+            continue
+        negatives, positives = pooled_cases(draft, pool, target.model_dump())
+        is_counted = negatives + positives > 0
+        share = positives / (negatives + positives) if is_counted else THRESHOLD
+        if is_counted and min(share, 1 - share) >= _BALANCED:
+            continue
+        if chance_of_threshold(draft.site_sizes, target, data, share) < VERY_LIKELY:
+            untuned.append(target.name)
+    if untuned:
+        raise ConfigurationError(
+            f"minCases may withhold the validation scores that tune the threshold of {show_names(untuned)}, and at "
+            f"{THRESHOLD} a fine-tuned network can miss most cases of the rarer class; raise data.validationFraction, "
+            "fit a linear head with model.auto.effort quick and the default network, or set threshold in data.targets"
+        )
 
 
 def _lacks_validation(draft: Draft) -> bool:

@@ -88,6 +88,31 @@ def test_the_share_decides_only_for_a_head_that_is_fitted_to_it(given, threshold
     assert given_thresholds(plan_for(LARGE, LARGE, LARGE, **given).data).get("malignant") == threshold
 
 
+SCARCE = with_cases(benign=90, malignant=10)
+
+
+@pytest.mark.parametrize("given", [{"model": MOBILENET}, {"has_gpu": True}], ids=["whole network", "last blocks"])
+@pytest.mark.parametrize("other", [SCARCE, with_cases(benign=1000)], ids=["scarce", "healthy"])
+def test_fine_tuning_is_refused_if_min_cases_keeps_validation_from_tuning_its_threshold(given, other):
+    with pytest.raises(UnresolvableError, match=r"data\.validationFraction"):
+        plan_for(SCARCE, other, min_cases=5, **given)
+
+
+@pytest.mark.parametrize(
+    ("sites", "data"),
+    [
+        ([SCARCE, LARGE], {}),
+        ([with_cases(benign=200), with_cases(malignant=60)], {}),
+        ([with_cases(benign=11, malignant=9)], {}),
+        ([with_cases(benign=180, malignant=20)], {"validationFraction": 0.45}),
+        ([SCARCE], {"targets": [{"name": "diagnosis", "threshold": 0.05}]}),
+    ],
+    ids=["large site", "one class at each site", "balanced", "larger validation", "given threshold"],
+)
+def test_fine_tuning_is_planned_if_its_threshold_needs_no_withheld_scores(sites, data):
+    assert not plan_for(*sites, min_cases=5, has_gpu=True, data=data).training.penalties
+
+
 def test_a_model_that_may_stay_the_best_one_does_not_get_another_sites_share():
     earlier = trained(LARGE, {"malignant": 0.2}, data=TARGETS)
 
