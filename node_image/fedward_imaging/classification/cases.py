@@ -26,6 +26,7 @@ from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases, p
 from fedward_imaging.training.threads import one_torch_thread, thread_with_all_cores
 from fedward_protocol.classifier import head_inputs
 from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
 
 T = TypeVar("T")
 
@@ -97,7 +98,13 @@ def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDatase
     Only a baseline, which trains on the pooled data of all sites, has several folders. Its case names get a prefix.
     """
     selection = Selection.for_job(plan, is_external=plan.is_external(job.site), min_cases=job.min_cases)
-    splits = [examples_of_job(check(open_dataset(root, selection))) for root in job.folders]
+    splits = []
+    for root in job.folders:
+        dataset = open_dataset(root, selection)
+        # No noise would cover a refusal that the patients' classes decide.
+        if job.site in (plan.data.check_labels_at or ()) and not plan.has_patient_privacy:
+            _check_names_of_classes(dataset, plan, job.min_cases)
+        splits.append(examples_of_job(check(dataset)))
     if len(splits) == 1:
         return splits[0]
     return JobCases(
@@ -107,6 +114,31 @@ def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDatase
         skipped=sum(split.skipped for split in splits),
         unclassified={name: _joined([split.unclassified[name] for split in splits]) for name in splits[0].unclassified},
     )
+
+
+def _check_names_of_classes(dataset: Dataset, plan: Plan, min_cases: int) -> None:
+    """Refuse a dataset that seems to have another name for a class of the job, and would train without its cases.
+
+    The hub receives the refusal's code, so all groups of fewer than `min_cases` patients count as absent.
+
+    Raises:
+        RefusedError: LABEL_CONVENTION if a listed class is absent, and other patients have an unlisted one.
+    """
+    fewest = max(min_cases, 1)
+    cases = [case for case in dataset.declared() if case.exclusion is None]
+    for target, classes in plan.data.wanted_classes.items():
+        unlisted = {case.patient for case in cases if case.has_other_class and target not in case.classes}
+        if len(unlisted) < fewest:
+            continue
+        for name in classes:
+            patients = {case.patient for case in cases if case.classes.get(target) == name}
+            if len(patients) < fewest:
+                cause = f'few or no patients have the class {name} of "{target}", but others have an unlisted class'
+                remedy = (
+                    'if that is another name for it, rename it, or map it with "cellValues" in dataset.json; '
+                    "otherwise ask for a job that lists that class too, or that sets data.checkLabelsAt to []"
+                )
+                raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
 
 
 def _joined(folders: Sequence[Sequence[Example[T]]]) -> list[Example[T]]:

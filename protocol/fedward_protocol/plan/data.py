@@ -252,10 +252,11 @@ class Data(Frozen):
             tuple[Name, ...],
             Field(
                 max_length=256,
-                description="Sites that stop unless they declare their labels, and each is part of a region. "
-                "model.auto names those that share no statistics, so that none of their labels is lost",
+                description="Sites that stop unless they declare their labels, and each is part of a region. For a "
+                "classifier without noise, they stop if they seem to have another name for a listed class. model.auto "
+                "names those that share no statistics, so that none of their labels is lost",
             ),
-            AppliesTo(SEGMENTATION, bundles=False),
+            AppliesTo(bundles=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

@@ -458,9 +458,9 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   checkLabelsAt:
                     type: array
-                    description: 'Sites that stop unless they declare their labels, and each is part of a region. model.auto
-                      names those that share no statistics, so that none of their labels is lost. Task: segmentation. Your
-                      own MONAI bundle ignores it'
+                    description: Sites that stop unless they declare their labels, and each is part of a region. For a classifier
+                      without noise, they stop if they seem to have another name for a listed class. model.auto names those
+                      that share no statistics, so that none of their labels is lost. Your own MONAI bundle ignores it
                     maxItems: 256
                     items:
                       type: string

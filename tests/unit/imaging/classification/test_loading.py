@@ -7,6 +7,7 @@ from PIL import Image
 from tests.unit.imaging.classification.factories import DIAGNOSIS, classifier_plan
 
 from fedward_imaging.training.case_files import FOLDER
+from fedward_protocol.reasons import Reason, RefusedError
 
 pytestmark = pytest.mark.torch
 
@@ -37,6 +38,33 @@ def test_each_case_gets_its_own_features_from_several_readers(job):
     split = load_features(job, plan, 3, lambda pictures: pictures.float().mean()[None].numpy(), store)
     store.delete()
     assert [(each.kept[0] > 0.5,) == each.classes for each in split.training + split.validation] == [True] * 10
+
+
+def load_at_silent_site(job, renamed, **training):
+    """Give `renamed` of the five malignant cases another class, and load them at a site of `data.checkLabelsAt`."""
+    from fedward_imaging.classification.cases import load_pictures
+
+    table = job.folders[0] / "labels.csv"
+    table.write_text(table.read_text().replace("malignant", "cancer", renamed))
+    plan = classifier_plan(normalization=WINDOW, **training)
+    data = plan.data.model_copy(update={"check_labels_at": (job.site,)})
+    job.min_cases = 5
+    return load_pictures(job, plan.model_copy(update={"data": data}), 1)
+
+
+def test_a_silent_site_stops_if_it_has_another_name_for_a_class(job):
+    with pytest.raises(RefusedError) as refused:
+        load_at_silent_site(job, renamed=5)
+
+    assert refused.value.reason == Reason.LABEL_CONVENTION
+
+
+def test_fewer_patients_than_min_cases_cannot_stop_a_silent_site(job):
+    assert load_at_silent_site(job, renamed=4).training
+
+
+def test_no_class_stops_a_silent_site_in_a_private_job(job):
+    assert load_at_silent_site(job, renamed=5, differentialPrivacy={"targetEpsilon": 8}).training
 
 
 def test_a_restart_computes_only_the_features_of_changed_pictures(job):

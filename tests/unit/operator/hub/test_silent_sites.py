@@ -91,6 +91,15 @@ async def test_classes_are_never_chosen_without_a_silent_site():
     assert plan.data.targets[0].classes == classes
 
 
+@pytest.mark.parametrize(
+    ("given", "checking"), [({}, ("east",)), ({"training": PRIVATE}, None), ({"version": "0.13.0"}, None)]
+)
+async def test_a_silent_site_checks_the_names_of_its_classes_if_it_can_and_the_job_has_no_noise(given, checking):
+    data = {"targets": [{"name": "diagnosis", "classes": ["benign", "malignant"]}]}
+    plan, _ = await submit(sharing(hospital()), data=data, **given)
+    assert plan.data.check_labels_at == checking
+
+
 @pytest.mark.parametrize(("east", "shares"), [(40, {"diagnosis": 0.25}), (400, None)])
 async def test_a_threshold_follows_the_other_sites_if_no_validation_can_choose_it(east, shares):
     counts = [{"name": "benign", "cases": 30}, {"name": "malignant", "cases": 10}]
