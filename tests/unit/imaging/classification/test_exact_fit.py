@@ -5,14 +5,16 @@ import pytest
 from scipy.special import expit
 from sklearn.linear_model import LogisticRegression
 from sklearn.preprocessing import StandardScaler, normalize
-from tests.unit.imaging.classification.factories import averaged_round
+from tests.unit.imaging.classification.factories import averaged_round, classifier_plan
 
 from fedward_imaging.classification.exact_fit import ExactFit, can_change_statistics, first_tensors, penalty_in
 from fedward_imaging.classification.feature_rows import FeatureRows, in_half_precision
 from fedward_imaging.classification.head import logits_of
-from fedward_imaging.classification.head_check import distances
+from fedward_imaging.classification.head_check import calibrate_head, check_of_head, distances
 from fedward_imaging.classification.logistic import UNKNOWN, log_probabilities
+from fedward_imaging.prediction_checks.limits import first_rows
 from fedward_protocol.linear_head import MEAN, SQUARES, describes_scans, with_rounded_statistics
+from fedward_protocol.profiles import VALIDATION_PROFILE
 
 FEATURES = 48
 SIZES = (150, 40, 7)
@@ -120,6 +122,18 @@ def test_a_site_that_joins_late_is_fitted_and_its_scans_are_familiar(first_round
     assert describes_scans(model)
     assert np.median(distances(sites[1][0], with_late_site(sites, ROUNDS + 1))) > 2
     assert np.median(distances(sites[1][0], model)) < 2 < distances(foreign, model)[0]
+
+
+def test_a_head_does_not_flag_its_training_scans_if_their_features_hardly_vary():
+    random = np.random.default_rng(0)
+    features = random.normal(random.normal(size=768), 0.015, (60, 768)).astype(np.float32)
+    tensors = first_tensors(768, 1) | {VALIDATION_PROFILE: first_rows(regions=0)}
+    ExactFit(features[:44], np.zeros((44, 1), int), [1]).take_round(tensors, 1, 1.0)
+    calibrate_head(tensors, list(features[44:]))
+
+    check = check_of_head(with_rounded_statistics(tensors), classifier_plan())
+
+    assert max(map(check.ratio, features)) < 1 < check.ratio(-features[0])
 
 
 def test_a_site_that_joins_in_the_last_rounds_leaves_the_statistics_alone():
