@@ -16,7 +16,7 @@ class Classifier(lightning.LightningModule):
     def training_step(self, batch):
         images, classes, names = batch
         networks.record_training(names)
-        return torch.nn.functional.cross_entropy(self.network(images), classes)
+        return networks.classification_loss(self.network(images), classes)
 
     def configure_optimizers(self):
         return torch.optim.Adam(self.parameters(), 0.03)

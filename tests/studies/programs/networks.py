@@ -31,6 +31,11 @@ def segmentation_loss(logits, masks):
     return nn.functional.cross_entropy(logits, masks.long(), weight=torch.tensor([1.0, 5.0, 5.0]))
 
 
+def classification_loss(logits, classes):
+    """Return the cross-entropy, with more weight on the ill. Otherwise some runs learn only how rare they are."""
+    return nn.functional.cross_entropy(logits, classes, weight=torch.tensor([1.0, 5.0]))
+
+
 def record_training(patients):
     with Path(os.environ["STUDY_TRAINED"]).open("a") as file:
         file.write("".join(f"{patient}\n" for patient in patients))
