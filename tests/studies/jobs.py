@@ -43,7 +43,8 @@ TASKS = {
     "head": {
         **_AUTOMATIC,
         **_TARGETS,
-        "model.network": {"name": "DINOv2", "args": {"depth": 1}},
+        # With fewer blocks, the features of a few usual scans lie far from all others.
+        "model.network": {"name": "DINOv2", "args": {"depth": 3}},
         "rounds.count": 12,
         "training.patch": [56, 56],
     },
@@ -65,6 +66,12 @@ TASKS = {
     },
     "lightning": {**_OWN_CODE, **_TESTED, **_TARGETS, "model.script": {"configMap": "code", "entry": "classifier.py"}},
     "bundle": {**_OWN_CODE, "model.bundle": {"configMap": "code"}, "data.format": "files", "evaluation.metric": "dice"},
+}
+_WITH_RARE_FINDINGS = {
+    # Most crops show nothing, and the network has no pretrained weights.
+    "ct": {"training.localSteps": 16, "training.batchSize": 6},
+    # Under minCases, too few validation patients are ill to tune the threshold, so Fedward asks for it.
+    "finetuned": {"data.targets": [{"name": "diagnosis", "classes": list(CLASSES), "threshold": 0.1}]},
 }
 PROTECTIONS = {
     "secure": {"aggregation.secure": True},
@@ -89,8 +96,8 @@ def settings_of(study):
     if study.task in ("program", "lightning"):
         settings["data.modalities"] = list(channels_of(study))
     settings |= PROTECTIONS.get(study.protection, {}) | RULES.get(study.rule, {})
-    if study.values >= {"ct", "tenth"}:  # most crops show nothing, and the network has no pretrained weights
-        settings |= {"training.localSteps": 16, "training.batchSize": 6}
+    if study.findings == "tenth":
+        settings |= _WITH_RARE_FINDINGS.get(study.task, {})
     if study.task == "head" and not study.has_noise:
         if study.attendance == "present" and study.start != "extended":
             settings["rounds.count"] = 60  # Fedward would raise a smaller number, so that the head converges
