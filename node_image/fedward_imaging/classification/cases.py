@@ -126,7 +126,7 @@ def _check_names_of_classes(dataset: Dataset, plan: Plan, min_cases: int) -> Non
     """
     fewest = max(min_cases, 1)
     cases = [case for case in dataset.declared() if case.exclusion is None]
-    for target, classes in plan.data.wanted_classes.items():
+    for target, classes in (plan.data.wanted_classes or {}).items():
         unlisted = {case.patient for case in cases if case.has_other_class and target not in case.classes}
         if len(unlisted) < fewest:
             continue

@@ -82,7 +82,7 @@ def stand_ins(
         reason = "the regions were chosen without these sites' labels, so they stop if they declare others"
         draft.choose("data.checkLabelsAt", sorted(silent), reason)
     # No noise would cover a refusal that the patients' classes decide.
-    if draft.get("data.targets") and draft.can_use(Capability.LABEL_CHECK_OF_SILENT_SITES) and not draft.has_noise:
+    if task.has_targets and draft.can_use(Capability.LABEL_CHECK_OF_SILENT_SITES) and not draft.has_noise:
         reason = "these sites do not share their classes, so they stop if they seem to have another name for one"
         draft.choose("data.checkLabelsAt", sorted(silent), reason)
     return found

@@ -224,7 +224,8 @@ def test_a_plan_says_that_a_segmentation_may_get_no_smallest_size(patients, ill,
 def test_a_plan_says_that_a_fine_tuned_classifier_may_get_no_threshold(threshold, has_silent_site):
     data = {"targets": [{"name": "diagnosis", "threshold": threshold}]}
     sites = [with_diagnoses(30, 6)] * 2
-    plan, _ = plan_at_hub(sites, [5, 5], data=data, model={"network": {"name": "MobileNetV3"}})
+    # This stands for a plan with explicit settings, because an automatic one would be refused under minCases.
+    plan, _ = plan_at_hub(sites, [1, 1], data=data, model={"network": {"name": "MobileNetV3"}})
     sharing = sites[:1] if has_silent_site else sites
 
     outlook = Outlook(plan, shared_sizes(factories.named(sharing), factories.named([5, 5])))
