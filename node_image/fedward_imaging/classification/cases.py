@@ -103,7 +103,7 @@ def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDatase
         dataset = open_dataset(root, selection)
         # No noise would cover a refusal that the patients' classes decide.
         if job.site in (plan.data.check_labels_at or ()) and not plan.has_patient_privacy:
-            _check_names_of_classes(dataset, plan, job.min_cases)
+            _check_unlisted_classes(dataset, plan, job.min_cases)
         splits.append(examples_of_job(check(dataset)))
     if len(splits) == 1:
         return splits[0]
@@ -116,29 +116,24 @@ def _load(job: fedward.Job, plan: Plan, check: Callable[[Dataset], CheckedDatase
     )
 
 
-def _check_names_of_classes(dataset: Dataset, plan: Plan, min_cases: int) -> None:
-    """Refuse a dataset that seems to have another name for a class of the job, and would train without its cases.
+def _check_unlisted_classes(dataset: Dataset, plan: Plan, min_cases: int) -> None:
+    """Refuse to leave out many patients unnoticed, whose class the job may list under another name.
 
-    The hub receives the refusal's code, so all groups of fewer than `min_cases` patients count as absent.
+    The hub receives the refusal's code, so it must not depend on a class that has fewer than `min_cases` patients.
 
     Raises:
-        RefusedError: LABEL_CONVENTION if a listed class is absent, and other patients have an unlisted one.
+        RefusedError: LABEL_CONVENTION if at least that many patients have a class that the job does not list.
     """
-    fewest = max(min_cases, 1)
     cases = [case for case in dataset.declared() if case.exclusion is None]
-    for target, classes in (plan.data.wanted_classes or {}).items():
+    for target in plan.data.wanted_classes or ():
         unlisted = {case.patient for case in cases if case.has_other_class and target not in case.classes}
-        if len(unlisted) < fewest:
-            continue
-        for name in classes:
-            patients = {case.patient for case in cases if case.classes.get(target) == name}
-            if len(patients) < fewest:
-                cause = f'few or no patients have the class {name} of "{target}", but others have an unlisted class'
-                remedy = (
-                    'if that is another name for it, rename it, or map it with "cellValues" in dataset.json; '
-                    "otherwise ask for a job that lists that class too, or that sets data.checkLabelsAt to []"
-                )
-                raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
+        if len(unlisted) >= max(min_cases, 1):
+            cause = f'{len(unlisted)} patients have a class of "{target}" that the job does not list'
+            remedy = (
+                'if the job has another name for it, rename it, or map it with "cellValues" in dataset.json; '
+                "otherwise ask for a job that lists that class too, or that sets data.checkLabelsAt to []"
+            )
+            raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
 
 
 def _joined(folders: Sequence[Sequence[Example[T]]]) -> list[Example[T]]:

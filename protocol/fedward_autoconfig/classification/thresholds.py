@@ -73,8 +73,9 @@ def check_tunable_thresholds(draft: Draft, pool: CombinedStatistics) -> None:
     if untuned:
         raise ConfigurationError(
             f"minCases may withhold the validation scores that tune the threshold of {show_names(untuned)}, and at "
-            f"{THRESHOLD} a fine-tuned network can miss most cases of the rarer class; raise data.validationFraction, "
-            "fit a linear head with model.auto.effort quick and the default network, or set threshold in data.targets"
+            f"{THRESHOLD} a fine-tuned network can miss most cases of the rarer class; fit a linear head with "
+            "model.auto.effort quick and the default network, set threshold in data.targets from an earlier study, or "
+            "raise data.validationFraction if each hospital then validates on minCases patients of both classes"
         )
 
 

@@ -4,8 +4,8 @@ The rules need statistics of every site, so each silent one gets a stand-in. Tha
 own, at the silent site's size. If no site shares any, the job's fields describe the scans.
 
 A silent site compares the finished plan with what its dataset declares, and stops with a reason code if they differ.
-It cannot report a class that the plan lacks, because a single patient's diagnosis would decide the code. So the job
-must list the classes, and the site stops only if many of its patients seem to have one of them under another name.
+It cannot report a rare class that the plan lacks, because a single patient's diagnosis would decide the code. So the
+job must list the classes, and the site stops only if at least `minCases` patients have another one.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def stand_ins(
         draft.choose("data.checkLabelsAt", sorted(silent), reason)
     # No noise would cover a refusal that the patients' classes decide.
     if task.has_targets and draft.can_use(Capability.LABEL_CHECK_OF_SILENT_SITES) and not draft.has_noise:
-        reason = "these sites do not share their classes, so they stop if they seem to have another name for one"
+        reason = "these sites do not share their classes, so they stop if many patients have an unlisted one"
         draft.choose("data.checkLabelsAt", sorted(silent), reason)
     return found
 

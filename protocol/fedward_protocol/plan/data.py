@@ -253,7 +253,7 @@ class Data(Frozen):
             Field(
                 max_length=256,
                 description="Sites that stop unless they declare their labels, and each is part of a region. For a "
-                "classifier without noise, they stop if they seem to have another name for a listed class. model.auto "
+                "classifier without noise, they stop if at least minCases patients have an unlisted class. model.auto "
                 "names those that share no statistics, so that none of their labels is lost",
             ),
             AppliesTo(bundles=False),

@@ -459,7 +459,7 @@ spec:
                   checkLabelsAt:
                     type: array
                     description: Sites that stop unless they declare their labels, and each is part of a region. For a classifier
-                      without noise, they stop if they seem to have another name for a listed class. model.auto names those
+                      without noise, they stop if at least minCases patients have an unlisted class. model.auto names those
                       that share no statistics, so that none of their labels is lost. Your own MONAI bundle ignores it
                     maxItems: 256
                     items:

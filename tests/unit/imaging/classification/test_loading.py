@@ -59,6 +59,23 @@ def test_a_silent_site_stops_if_it_has_another_name_for_a_class(job):
     assert refused.value.reason == Reason.LABEL_CONVENTION
 
 
+def test_the_stop_of_a_silent_site_does_not_show_whether_a_listed_class_is_rare(job):
+    folder = job.folders[0]
+    table = folder / "labels.csv"
+    row = next(line for line in table.read_text().splitlines() if "malignant" in line)
+    name = row.partition(",")[0]
+    (picture,) = folder.rglob(f"{name.removesuffix('.png')}.png")
+    for number in range(5):
+        copy = picture.with_stem(f"extra{number}")
+        Image.open(picture).rotate(10 + 10 * number).save(copy)
+        table.write_text(table.read_text().rstrip() + "\n" + row.replace(picture.stem, copy.stem) + "\n")
+
+    with pytest.raises(RefusedError) as refused:
+        load_at_silent_site(job, renamed=5)  # five malignant patients remain
+
+    assert refused.value.reason == Reason.LABEL_CONVENTION
+
+
 def test_fewer_patients_than_min_cases_cannot_stop_a_silent_site(job):
     assert load_at_silent_site(job, renamed=4).training
 
