@@ -56,7 +56,6 @@ def released(bare, tmp_path):
         bare.install_hub()
         for name in SITES:
             bare.install_site(name, bare.invite(name))
-    bare.hub.kubectl("create", "namespace", RESEARCH)
     files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
     bare.hub.kubectl("create", "configmap", "code", "-n", RESEARCH, *files)
     return bare
