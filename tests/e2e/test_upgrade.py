@@ -53,9 +53,10 @@ def released(bare, tmp_path):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(installation, "ROOT", releases.unpacked(RELEASE))
         patch.setenv("PYTHONPATH", releases.environment(RELEASE)["PYTHONPATH"])
-        bare.install_hub()
+        # Each node has two cores, for two jobs at once.
+        bare.install_hub("--set", "aggregator.resources.requests.cpu=100m")
         for name in SITES:
-            bare.install_site(name, bare.invite(name))
+            bare.install_site(name, bare.invite(name), "--set", "inspection.resources.requests.cpu=100m")
     files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
     bare.hub.kubectl("create", "configmap", "code", "-n", RESEARCH, *files)
     return bare
