@@ -59,6 +59,8 @@ class SimulatedJob:
     def submit(self, site, metrics=None, **changes):
         self.now += 1 if self.state.arrivals else 61
         means = {name: events.Mean(sum=total, count=count) for name, (total, count) in (metrics or {}).items()}
+        if self.state.masking is not None:
+            self.take(events.UpdateReady(at=self.now, site=site))
         self.take(update_arrived(site, means, at=self.now, round=self.state.round, **changes))
 
     def close(self, **made):

@@ -52,6 +52,7 @@ NOT_TO_THE_HUB = {
     "Mistake.patients": "It counts a small group, so that the gateway can apply minCases.",
     "UpdateHeader.epsilon": "The gateway charges it to the hospital's ledger.",
     "UpdateHeader.rejections": "The trainer stores it with the update, and the hub has sent it.",
+    "UpdateHeader.cohort": "The trainer stores it with the update, to notice that its cases have changed.",
     "UpdateHeader.delta": "The gateway charges it to the hospital's ledger.",
 }
 REPLACED_FOR_THE_HUB = {
