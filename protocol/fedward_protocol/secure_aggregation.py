@@ -70,7 +70,7 @@ class Compaction:
     Attributes:
         tied: Aliases in the model's header that change as their tensors do. They are omitted.
         unchanged: Tensors whose words would all be zero. They are omitted.
-        narrow: Tensors that use only the upper half of each word, with the bits by which their ranges shrink.
+        narrow: Tensors whose words have 16 bits instead of 32, with the bits by which their ranges shrink.
     """
 
     tied: frozenset[str] = frozenset()

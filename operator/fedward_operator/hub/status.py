@@ -135,7 +135,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         current_round = seen.early_end.round if seen.early_end else seen.rounds  # the last report may have been missed
     start_time = before.get("startTime")
     if stage is Stage.SUSPENDED or (stage is Stage.RUNNING and awaits_upgrade(seen)):
-        start_time = None  # activeDeadlineSeconds counts anew afterwards
+        start_time = None  # activeDeadlineSeconds starts again afterwards
     elif stage is Stage.RUNNING:
         start_time = start_time or conditions.show_time(seen.now)
     evaluated_round = _evaluated_round(progress, before)

@@ -94,7 +94,7 @@ def _to_bf16(values: Values) -> NDArray[np.uint16]:
     bits = values.view(np.uint32)
     is_odd = (bits >> 16) & 1  # ties go to the even neighbour
     halves = ((bits + is_odd + 0x7FFF) >> 16).astype(np.uint16)
-    # The carry could turn a NaN into zero. Any value with an empty lower half keeps its bits, as masked words must.
+    # The carry could turn a NaN into zero.
     nans = np.flatnonzero(np.isnan(values))
     halves[nans[bits[nans] & 0xFFFF != 0]] = _BF16_NAN
     return halves

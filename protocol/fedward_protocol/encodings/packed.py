@@ -19,7 +19,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
@@ -111,13 +111,8 @@ def is_packed(path: Path) -> bool:
         return file.read(len(MAGIC)) == MAGIC
 
 
-def write_packed(
-    file: IO[bytes], source: BlockSource, model: Layout, encoding: Encoding, narrow: Collection[str] = ()
-) -> FileDigest:
-    """Write a packed file. Blocks of `source` may be read twice; with fp32 every bit is kept, even of a NaN.
-
-    The tensors in `narrow` use only the upper 16 bits of each value. They are stored as bf16, which keeps those bits.
-    """
+def write_packed(file: IO[bytes], source: BlockSource, model: Layout, encoding: Encoding) -> FileDigest:
+    """Write a packed file. Blocks of `source` may be read twice; with fp32 every bit is kept, even of a NaN."""
     grid = _grid(model)
     output = _Output(file)
     output.write(np.frombuffer(grid.prefix, np.uint8))
@@ -131,7 +126,7 @@ def write_packed(
         bits = read_bits(number)
         if not bits.any():
             continue
-        precision = Precision.BF16 if name in narrow else precision_of(encoding, name)
+        precision = precision_of(encoding, name)
         places, stored = _select(bits, precision)
         key = _sample_hash(stored, precision)
         twin, offset = written.get(key, (None, 0))
