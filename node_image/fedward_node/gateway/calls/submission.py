@@ -13,9 +13,10 @@ import json
 import logging
 import math
 import tempfile
+import time
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from shutil import rmtree
@@ -286,17 +287,20 @@ class Submissions:
         filtered = raw.with_suffix(".draft")
 
         def run() -> tuple[Release, Offer]:
+            started = time.monotonic()
             try:
                 if submission.filters:
                     key = self._release_key(submission)
                     release = filter_update(raw, layout, submission.filters, "fp32", filtered, key, settings)
-                    self._metrics.filter_seconds.observe(release.seconds)
                     update = open_update(filtered, layout, "fp32")
                 else:
                     release = Release(header.digest.hex(), header.nbytes, nbytes_in=layout.encoded("fp32").nbytes)
                     update = shared_part(open_submitted(raw, layout, "fp32"), layout, settings)
                 digest = bytes.fromhex(release.digest)
-                return release, Offer.measure(submission.plan, header, layout, update, digest, training)
+                offer = Offer.measure(submission.plan, header, layout, update, digest, training)
+                release = replace(release, seconds=time.monotonic() - started)
+                self._metrics.filter_seconds.observe(release.seconds)
+                return release, offer
             finally:
                 raw.unlink(missing_ok=True)
                 filtered.unlink(missing_ok=True)

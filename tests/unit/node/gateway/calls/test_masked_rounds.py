@@ -61,6 +61,7 @@ async def test_the_hub_receives_the_mean_and_neither_the_number_of_cases_nor_the
     (record,) = site.audit.of("update")
     assert (record["samples"], record["digest"]) == (20, gateway.header.digest.hex())
     assert tuple(record["masked_with"]) == SITES
+    assert site.value("gateway_filter_seconds_count") == 1
     assert not submission.done()  # a void sum would need the update again
     assert not [path for path in (site.folder / "gateway/releases").rglob("*") if path.is_file()]
 
