@@ -11,6 +11,7 @@ from fedward_cli.records.rounds import loss_curves, overall_loss_curve, pooled_a
 from fedward_cli.records.scores import RocCurve
 from fedward_cli.report import data
 from fedward_cli.report.scoreboard import SplitScores
+from fedward_cli.report.table import UNKNOWN
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores.estimates.intervals import Estimate
 
@@ -34,6 +35,11 @@ class Line:
     shown: float | None = None
     """The value that a learning curve's legend shows; None if the curve has none in that round."""
 
+    @property
+    def entry(self) -> str:
+        """A learning curve's text in the legend."""
+        return f"{self.name} {UNKNOWN if self.shown is None else format(self.shown, '.2f')}"
+
 
 @dataclass(frozen=True, slots=True)
 class Plot:
@@ -54,6 +60,10 @@ class Plot:
     shown_x: float = 0.0
     is_delivered: bool = False
     """Whether `shown_round` is that of the final model."""
+
+    @property
+    def legend_title(self) -> str:
+        return f"Round {self.shown_round}{' (final model)' if self.is_delivered else ''}:"
 
     @property
     def legend(self) -> list[Line]:
@@ -189,6 +199,16 @@ def curve_lines(curves: Sequence[RocCurve], areas: Mapping[str, float]) -> list[
         colour = coloured.index(curve.label) if curve.label in coloured else -1
         lines.append(Line(curve.label, f"M{'L'.join(points)}", areas.get(curve.label, math.nan), colour))
     return sorted(lines, key=lambda line: line.colour)
+
+
+def square_legend(lines: Sequence[Line]) -> list[tuple[str, int]]:
+    """Return the text and the colour of each entry in the legend of ROC or calibration curves."""
+    entries = []
+    for line in lines:
+        area = "" if math.isnan(line.last) else f"AUC {line.last:.3f}"
+        if line.colour >= 0 and (line.name or area):
+            entries.append((": ".join(filter(None, (line.name, area))), line.colour))
+    return entries
 
 
 def calibration_lines(result: Result, split: SplitScores) -> list[Line]:

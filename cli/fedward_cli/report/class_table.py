@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import TargetStatistics
 
@@ -19,5 +19,5 @@ def class_table(sites: Mapping[str, Sequence[TargetStatistics]]) -> Table:
                 name = f"{target.name}: {each.name}" if has_several else each.name
                 key = (class_name(target.name), class_name(each.name))
                 row = rows.setdefault(key, [name] + [UNKNOWN] * len(sites))
-                row[column] = "withheld" if each.cases is None else str(each.cases)
+                row[column] = "withheld" if each.cases is None else Figure.of(str(each.cases))
     return Table(["class", *sites], [rows[key] for key in sorted(rows)])

@@ -12,7 +12,7 @@ from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, Confusion, 
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_protocol.text import listed
 
 _CELLS = ("true positive", "false negative", "true negative", "false positive")
@@ -59,13 +59,13 @@ def _table(matrix: ClassMatrix, unit: str) -> Table:
             rows.append([name, *[UNKNOWN] * (len(matrix.names) + 1)])
             continue
         cells = [_range(*matrix.limits(label, called)) for called in matrix.names]
-        rows.append([name + _PARTIAL * is_withheld, *cells, f"{matrix.cases(label):,}"])
+        rows.append([name + _PARTIAL * is_withheld, *cells, Figure.of(matrix.cases(label))])
     corner = f"true {matrix.target or 'class'}"
     return Table([corner, *(f"predicted {name}" for name in matrix.names.values()), f"{unit}s"], rows)
 
 
 def _range(least: int, most: int) -> str:
-    return f"{least:,}" if least == most else f"{least:,} to {most:,}"
+    return Figure.of(least) if least == most else Figure(f"{least:,} to {most:,}", low=least, high=most)
 
 
 def _gaps(matrix: ClassMatrix) -> Iterator[str]:
@@ -118,10 +118,11 @@ def _cell(count: Count, side: Score | None) -> str:
     if side is None:
         return UNKNOWN
     if side.has_noise or side.error_bound == UNBOUNDED:
-        return f"about {count.cases:,}"
+        return Figure(f"about {count.cases:,}", "approximate", value=count.cases)
     if count.least < count.most:
-        return f"{wording.APPROXIMATELY}{count.cases:,} (between {count.least:,} and {count.most:,})"
-    return f"{count.cases:,}"
+        text = f"{wording.APPROXIMATELY}{count.cases:,} (between {count.least:,} and {count.most:,})"
+        return Figure(text, "approximate", value=count.cases, low=count.least, high=count.most)
+    return Figure.of(count.cases)
 
 
 def calibration_table(board: list[SplitScores]) -> Table:
@@ -136,9 +137,11 @@ def calibration_table(board: list[SplitScores]) -> Table:
 
 
 def _coefficient(score: Score | None) -> str:
+    cell = wording.figure(score)
     if score and (error := round(score.binning_error or 0, 3)):
-        return f"{wording.APPROXIMATELY}{wording.figure(score)}, off by up to about {error}"
-    return wording.figure(score)
+        note = f"off by up to about {error}"
+        return cell.extended(f"{wording.APPROXIMATELY}{cell}, {note}", note)
+    return cell
 
 
 def calibration_notes(split: SplitScores, result: Result) -> Iterator[str]:

@@ -26,7 +26,6 @@ from fedward_cli.report.paired.continued import have_common_origin
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained
 from fedward_cli.report.paired.tables import INTERVALS, SplitTables, notes_on, tables_of, write_scores
-from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.settings import settings_of
 from fedward_cli.report.table import UNKNOWN, Table
@@ -208,7 +207,7 @@ class RunComparison:
         labels = [""] if self._common_labels is None else self._common_labels
         details = [self._details(split, label) for split in SPLITS if self._having(split) for label in labels]
         page = out / "comparison.html"
-        write_page(page, render("comparison.html", comparison=self, details=details))
+        write_page(page, "comparison.html", comparison=self, details=details)
         return page
 
     def _having(self, split: Split) -> dict[int, SplitScores]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from fedward_cli.privacy.spent import Filters
-from fedward_cli.records import Result
+from fedward_cli.records import Result, Split
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.evaluated import run_title
 from fedward_cli.report.findings import findings_of
@@ -58,6 +58,17 @@ class Report:
         return scoreboard(self.result)
 
     @cached_property
+    def tabulated(self) -> list[SplitScores]:
+        """The splits that get tables and charts. The validation gets none if the training data have a test."""
+        is_held_out = any(site.is_held_out_set for site in self.result.sites)
+        tests = ("test", "external") if is_held_out else ("test",)
+        has_test = any(each.split in tests for each in self.board)
+        return [each for each in self.board if not (has_test and each.split == "validation")]
+
+    def is_tabulated(self, split: Split) -> bool:
+        return split != "validation" or self.tabulated == self.board
+
+    @cached_property
     def findings(self) -> tuple[Finding, ...]:
         return findings_of(self.run)
 
@@ -80,11 +91,11 @@ class Report:
     @cached_property
     def scan_answers(self) -> list[ScanAnswers]:
         """How well a segmentation finds the scans that have a structure."""
-        return scan_answers(self.result, self.board)
+        return [each for each in scan_answers(self.result, self.board) if self.is_tabulated(each.split)]
 
     @cached_property
     def subgroups(self) -> list[SubgroupSection]:
-        return list(subgroup_sections(self.result))
+        return [each for each in subgroup_sections(self.result) if self.is_tabulated(each.split)]
 
     @cached_property
     def compared(self) -> list[SplitTables]:

@@ -82,6 +82,4 @@ def _may_be_chance(difference: Score) -> bool:
 
 
 def _value(score: Score | None) -> str:
-    if score is None:
-        return UNKNOWN
-    return f"{wording.APPROXIMATELY if score.error_bound else ''}{wording.number(score.value, score)}"
+    return wording.marked_value(score) if score else UNKNOWN

@@ -12,7 +12,7 @@ from fedward_cli.records.patients import PatientCount, named_counts
 from fedward_cli.report.csv_files import write_csv
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.study import SplitSize, column_name, split_sizes
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_cli.runs import Run
 from fedward_node.gateway.scores.patient_counts import ReleasedCounts
 from fedward_protocol.datasets.patient_counts import FINDING, WITH_FINDING, WITHOUT_FINDING
@@ -172,11 +172,12 @@ def _cell(row: _Row, sites: Sequence[_Counts]) -> str:
     """Return the sum of some sites' counts, with its share if no site's count is missing."""
     known = [number for counts in sites if (number := counts.get(row)) is not None]
     if len(known) < len(sites):
-        return f"at least {sum(known)}" if sum(known) else UNKNOWN
+        return Figure(f"at least {sum(known)}", "at least", value=sum(known)) if sum(known) else UNKNOWN
     totals = [total for counts in sites if (total := counts[_ALL])]
     if row == _ALL or len(totals) < len(sites):
-        return str(sum(known))
-    return f"{sum(known)} ({sum(known) / sum(totals):.1%})"
+        return Figure.of(str(sum(known)))
+    percent = f"{sum(known) / sum(totals):.1%}"
+    return Figure(f"{sum(known)} ({percent})", value=sum(known), percent=percent.removesuffix("%"))
 
 
 def _name(row: _Row, result: Result) -> str:

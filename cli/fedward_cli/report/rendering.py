@@ -10,7 +10,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescap
 
 from fedward_cli.errors import visible
 from fedward_cli.folders.markdown import escape_markdown
-from fedward_cli.report import between_sites, classifier, guarantees, screening, wording
+from fedward_cli.report import between_sites, charts, classifier, guarantees, screening, wording
 from fedward_protocol.files import replacing
 
 
@@ -35,6 +35,7 @@ def _environment() -> Environment:
     environment.filters["md"] = escape_markdown
     environment.globals["wording"] = wording
     environment.globals["guarantees"] = guarantees
+    environment.globals["charts"] = charts
     environment.globals["classifier"] = classifier
     environment.globals["between_sites"] = between_sites
     environment.globals["screening"] = screening

@@ -13,7 +13,7 @@ from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, ScoreOfCases, ScoreOfPatients
 from fedward_cli.report import presence, wording
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_cli.report.wording import MIXED, figure, title, unmixed
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
@@ -118,7 +118,8 @@ class SplitScores:
     def cell(self, score: Score | None) -> str:
         """Return a score for a table. A false-positive rate states its own size, because it covers other cases."""
         if score and self._result.regions and score.metric == FALSE_ALARMS:
-            return f"{figure(score)}, {wording.size(score)}"
+            rate, size = figure(score), wording.size(score)
+            return rate.extended(f"{rate}, {size}", size.note, n=size.numbers.get("value"))
         return figure(score)
 
     @property
@@ -309,7 +310,7 @@ class SplitScores:
             row += [self.cell(self.get("", metric, label)) for metric in metrics]
             if is_crowd:
                 worst = self.worst(first, label)
-                row.append(f"{_value(worst)} ({worst.site})" if worst else UNKNOWN)
+                row.append(_value(worst).extended(f"{_value(worst)} ({worst.site})", worst.site) if worst else UNKNOWN)
             else:
                 row += [_value(self.get(site, first, label)) for site in sites]
             rows.append(row)
@@ -406,7 +407,8 @@ class SplitScores:
             alone = self.alone(gain)
             both = [alone, UNKNOWN if alone == UNKNOWN else _value(self._federated(gain))]
             everyone = "mean within sites" if gain.metric.endswith(OF_SITES) else ALL_SITES
-            rows.append([gain.site or everyone, str(gain.patients), *both, figure(gain), self.verdict(gain)])
+            patients = Figure(str(gain.patients), value=gain.patients)
+            rows.append([gain.site or everyone, patients, *both, figure(gain), self.verdict(gain)])
         difference = f"difference in {self.name(gains[-1].metric, gains[-1].label)}" if gains else ""
         header = ["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"]
         if any(rates := list(map(self.false_positive_gain, gains))):
@@ -493,8 +495,8 @@ def _are_weighted_alike(score: Score, gain: Score) -> bool:
     return score.metric == AUC or (score.patients or score.cases) == gain.patients
 
 
-def _value(score: Score | None) -> str:
-    return wording.number(score.value, score) if score else UNKNOWN
+def _value(score: Score | None) -> Figure:
+    return wording.number(score.value, score) if score else Figure(UNKNOWN)
 
 
 def _natural_order(name: str) -> str:

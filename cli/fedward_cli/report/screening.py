@@ -98,7 +98,8 @@ def _cell(score: Score | None) -> str:
     text = wording.figure(score.model_copy(update={"label": ""}))  # the notes name the missing sites
     if score.metric == SCAN_AUC or score.error_bound or not score.cases:
         return text
-    return f"{text}, {round(score.value * score.cases):,} of {score.cases:,}"
+    correct = round(score.value * score.cases)
+    return text.extended(f"{text}, {correct:,} of {score.cases:,}", correct=correct, n=score.cases)
 
 
 def _notes(scores: Sequence[Score]) -> Iterator[str]:

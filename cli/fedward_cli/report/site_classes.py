@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fedward_cli.records import Warnings
 from fedward_cli.report.class_table import class_table
 from fedward_cli.report.scoreboard import SplitScores
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,5 +46,7 @@ def scored_classes(split: SplitScores) -> Table:
                 own = dict(zip(split.two_classes, (matrix.negatives, matrix.positives), strict=True))
             for name, cases in own.items():
                 counts.setdefault(name, {})[site] = cases
-    rows = [[name, *(str(own.get(site) or UNKNOWN) for site in split.sites)] for name, own in counts.items()]
+    rows = []
+    for name, own in counts.items():
+        rows.append([name, *(Figure.of(str(own[site])) if own.get(site) else UNKNOWN for site in split.sites)])
     return Table(["class", *split.sites], rows)

@@ -1,4 +1,4 @@
-"""Turn a chart of a page into an SVG file that needs nothing of that page.
+"""Draw a chart of a page as an SVG file that needs nothing of that page.
 
 The page styles its charts with CSS, and has their titles and legends in HTML. Word processors and drawing programs read
 neither, so the file has plain attributes and SVG text. Matplotlib is no option, because only the extra `node` has it.
@@ -6,13 +6,17 @@ neither, so the file has plain attributes and SVG text. Matplotlib is no option,
 
 from __future__ import annotations
 
+import functools
 import re
 import textwrap
-from copy import deepcopy
+from collections.abc import Sequence
+from importlib import resources
 from unicodedata import east_asian_width
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from fedward_cli.errors import visible
+from fedward_cli.report.charts import Forest, Line, Plot, square_legend
+from fedward_cli.report.table import Table
 
 _MARGIN = 12
 _FONT_SIZE = 13
@@ -23,31 +27,22 @@ _CHART_WIDTH = 440
 _FOREST_WIDTH = 240
 
 
-def text_of(element: Element) -> str:
-    """Return an element's text as a browser shows it."""
-    return " ".join("".join(element.itertext()).split())
+@functools.cache
+def _palette() -> dict[str, str]:
+    """Return the light colours of the pages, by the name of their variable in the style sheet."""
+    style = resources.files("fedward_cli.report").joinpath("template/page.css").read_text("utf-8")
+    return dict(reversed(re.findall(r"--(\w+): (#\w+)", style)))
 
 
-class Palette:
-    """The light colours of a page, by the name of their variable in its style sheet."""
-
-    def __init__(self, style: str) -> None:
-        self._colours: dict[str, str] = dict(reversed(re.findall(r"--(\w+): (#\w+)", style)))
-
-    def __getitem__(self, name: str) -> str:
-        return self._colours[name]
-
-    def of_series(self, element: Element) -> str:
-        """Return the colour of a curve, or of its entry in the legend."""
-        series = re.search(r"\b[te](\d)\b", element.get("class", ""))
-        return self[f"c{series[1]}" if series else "ink"]
+def _colour(series: int) -> str:
+    return _palette()[f"c{series}" if series >= 0 else "ink"]
 
 
 class _Drawing:
     """An SVG document that grows downwards from its title."""
 
-    def __init__(self, title: str, width: float, palette: Palette) -> None:
-        self.root = Element("svg", {"xmlns": "http://www.w3.org/2000/svg", "fill": palette["ink"]})
+    def __init__(self, title: str, width: float) -> None:
+        self.root = Element("svg", {"xmlns": "http://www.w3.org/2000/svg", "fill": _palette()["ink"]})
         self.root.attrib |= {"font-family": "Helvetica, Arial, sans-serif", "font-size": str(_FONT_SIZE)}
         SubElement(self.root, "title").text = visible(title)
         SubElement(self.root, "rect", width="100%", height="100%", fill="#fff")
@@ -72,67 +67,110 @@ class _Drawing:
         return tostring(self.root, encoding="unicode", xml_declaration=False) + "\n"
 
 
-def draw_chart(figure: Element, title: str, palette: Palette) -> str:
-    """Return a `<figure>` of a page with its chart, its legend and its notes."""
-    drawing = _Drawing(title, _CHART_WIDTH, palette)
-    (chart,) = figure.findall("svg")
-    left, top, width, height = map(float, chart.attrib["viewbox"].split())
-    scale = _CHART_WIDTH / width
-    transform = f"translate({_MARGIN} {drawing.top:g}) scale({scale:g}) translate({-left:g} {-top:g})"
-    group = SubElement(drawing.root, "g", {"transform": transform, "font-size": f"{_FONT_SIZE / scale:g}"})
-    group.extend(deepcopy(chart))
-    for path in group.iter("path"):
-        path.attrib = {"d": path.attrib["d"], **_stroke(path, scale, palette)}
-    for element in group.iter():
-        element.text = visible(text_of(element)) if element.tag in ("text", "title") else None
-        # Few programs know this attribute of a browser.
-        if baseline := element.attrib.pop("dominant-baseline", ""):
-            element.set("dy", "0.8em" if baseline == "hanging" else "0.35em")
-    drawing.top += height * scale
-    for paragraph in figure.findall("p"):
-        for entry in paragraph if paragraph.get("class") == "legend" else [paragraph]:
-            drawing.add_paragraph(text_of(entry), {"fill": palette.of_series(entry)})
-    return drawing.finish()
+class _Chart(_Drawing):
+    """A drawing with one chart, in the coordinates that it has on the page."""
+
+    def __init__(self, title: str, left: float, top: float, width: float, height: float) -> None:
+        super().__init__(title, _CHART_WIDTH)
+        self._scale = _CHART_WIDTH / width
+        transform = f"translate({_MARGIN} {self.top:g}) scale({self._scale:g}) translate({-left:g} {-top:g})"
+        font_size = f"{_FONT_SIZE / self._scale:g}"
+        self._group = SubElement(self.root, "g", {"transform": transform, "font-size": font_size})
+        self.top += height * self._scale
+
+    def add_label(self, text: str, x: float, y: float, anchor: str = "middle", *, is_upright: bool = False) -> None:
+        place = {"x": f"{x:g}", "y": f"{y:g}", "dy": "0.35em", "text-anchor": anchor}
+        if is_upright:
+            place["transform"] = f"rotate(-90 {x:g} {y:g})"
+        SubElement(self._group, "text", place).text = visible(text)
+
+    def add_path(self, path: str, colour: str, width: float = 1.0, opacity: float = 1.0) -> Element:
+        stroke = {"stroke": colour, "stroke-width": f"{width / self._scale:g}", "opacity": f"{opacity:g}"}
+        shape = {"d": path, "fill": "none", "stroke-linejoin": "round", "stroke-linecap": "round"}
+        return SubElement(self._group, "path", shape | stroke)
+
+    def add_curve(self, line: Line, *, is_overall: bool = False) -> None:
+        opacity = 0.25 if line.colour < 0 and not is_overall else 1.0
+        curve = self.add_path(line.path, _colour(line.colour), 2.6 if is_overall else 1.6, opacity)
+        SubElement(curve, "title").text = visible(line.name)
+        if line.intervals:
+            self.add_path(line.intervals, _colour(line.colour), opacity=min(opacity, 0.55))
+
+    def add_legend(self, entries: Sequence[tuple[str, int]]) -> None:
+        for text, series in entries:
+            self.add_paragraph(text, {"fill": _colour(series)})
 
 
-def _stroke(path: Element, scale: float, palette: Palette) -> dict[str, str]:
-    """Return the attributes that the style sheet gives a path."""
-    classes = path.get("class", "").split()
-    attributes = {"fill": "none", "stroke": palette.of_series(path), "stroke-linejoin": "round"}
-    width = 1.0
-    if "delivered" in classes:
-        attributes |= {"stroke": palette["soft"], "stroke-dasharray": f"{3 / scale:g}"}
-    elif "grid" in classes:
-        attributes["stroke"] = palette["rule"]
-    elif "interval" in classes:
-        attributes["opacity"] = "0.55"
-    else:
-        width = 2.6 if "mean" in classes else 1.6
-        attributes["stroke-linecap"] = "round"
-    if "t-1" in classes:
-        attributes["opacity"] = "0.25"
-    return attributes | {"stroke-width": f"{width / scale:g}"}
+def draw_plot(title: str, plot: Plot) -> str:
+    """Return learning curves with their legend."""
+    chart = _Chart(title, -64, -16, plot.width + 78, plot.height + 80)
+    for text, y in plot.y_ticks:
+        chart.add_path(f"M0 {y}h{plot.width}", _palette()["rule"])
+        chart.add_label(text, -10, y, "end")
+    for text, x in plot.x_ticks:
+        chart.add_label(text, x, plot.height + 18)
+    chart.add_label("round", plot.width / 2, plot.height + 48)
+    if plot.is_delivered:
+        chart.add_path(f"M{plot.shown_x} 0v{plot.height}", _palette()["soft"]).set("stroke-dasharray", "5")
+    for line in plot.lines:
+        chart.add_curve(line)
+    chart.add_legend([(plot.legend_title, -1), *((line.entry, line.colour) for line in plot.legend)])
+    if len(plot.lines) > 1:
+        chart.add_curve(plot.mean, is_overall=True)
+        chart.add_legend([(plot.mean.entry, -1)])
+    return chart.finish()
 
 
-def draw_forest(table: Element, title: str, palette: Palette) -> str:
-    """Return a table of a page whose last column is a forest plot."""
-    header, *rows = table.iter("tr")
-    texts = [[text_of(cell) for cell in row[:-1]] for row in (header, *rows)]
-    widths = [(max(map(_letters, column)) + 2) * _LETTER_WIDTH for column in zip(*texts, strict=True)]
+def draw_square(title: str, lines: Sequence[Line], axes: tuple[str, str], notes: Sequence[str]) -> str:
+    """Return ROC or calibration curves with their legend and notes. `axes` names the horizontal axis first."""
+    chart = _Chart(title, -19, -4, 124, 122)
+    for tick in (0, 25, 50, 75, 100):
+        chart.add_path(f"M0 {tick}h100M{tick} 0v100", _palette()["rule"])
+        chart.add_label(f"{tick / 100:g}", tick, 105)
+        chart.add_label(f"{tick / 100:g}", -2, 100 - tick, "end")
+    chart.add_path("M0 100L100 0", _palette()["rule"])
+    chart.add_label(axes[0], 50, 113)
+    chart.add_label(axes[1], -16, 50, is_upright=True)
+    for line in lines:
+        chart.add_curve(line)
+    chart.add_legend([*square_legend(lines), *((note, -1) for note in notes)])
+    return chart.finish()
+
+
+def draw_forest(title: str, table: Table, forest: Forest, axis: str) -> str:
+    """Return a table with a forest plot beside its rows."""
+    palette = _palette()
+    widths = [
+        (max(map(_letters, column)) + 2) * _LETTER_WIDTH for column in zip(table.header, *table.rows, strict=True)
+    ]
     plot_left = sum(widths)
-    drawing = _Drawing(title, plot_left + _FOREST_WIDTH, palette)
-    low, name, high = map(text_of, header[-1][0])
-    for row, cells in zip((header, *rows), texts, strict=True):
+    drawing = _Drawing(title, plot_left + _FOREST_WIDTH)
+
+    def add_cells(cells: Sequence[str], colour: str) -> None:
         for column, text in enumerate(cells):
-            drawing.add_text(text, sum(widths[:column]), {"fill": palette["soft"]} if row is header else None)
-        for marks in row.iter("svg"):
-            _add_marks(drawing, marks, plot_left, palette)
+            drawing.add_text(text, sum(widths[:column]), {"fill": colour})
+
+    def place(per_cent: float | None) -> str:
+        return f"{_MARGIN + plot_left + (per_cent or 0) / 100 * _FOREST_WIDTH:g}"
+
+    add_cells(table.header, palette["soft"])
+    drawing.top += _LINE_HEIGHT
+    for row, mark in zip(table.rows, forest.marks, strict=True):
+        add_cells(row, palette["ink"])
+        if forest.reference is not None:
+            line = f"M{place(forest.reference)} {drawing.top:g}v{_LINE_HEIGHT}"
+            SubElement(drawing.root, "path", d=line, stroke=palette["soft"])
+        if mark:
+            middle = f"{drawing.top + _LINE_HEIGHT / 2:g}"
+            line = f"M{place(mark.low)} {middle}H{place(mark.high)}"
+            SubElement(drawing.root, "path", {"d": line, "stroke": palette["accent"], "stroke-width": "1.5"})
+            SubElement(drawing.root, "circle", cx=place(mark.value), cy=middle, r="3.5", fill=palette["accent"])
         drawing.top += _LINE_HEIGHT
 
-    axis = f"M{_MARGIN + plot_left:g} {drawing.top + 4:g}v-4h{_FOREST_WIDTH}v4"
-    SubElement(drawing.root, "path", d=axis, fill="none", stroke=palette["soft"])
+    line = f"M{place(0)} {drawing.top + 4:g}v-4h{_FOREST_WIDTH}v4"
+    SubElement(drawing.root, "path", d=line, fill="none", stroke=palette["soft"])
     drawing.top += 4
-    for text, share, anchor in ((low, 0, "start"), (name, 0.5, "middle"), (high, 1, "end")):
+    for text, share, anchor in ((forest.low, 0, "start"), (axis, 0.5, "middle"), (forest.high, 1, "end")):
         drawing.add_text(text, plot_left + share * _FOREST_WIDTH, {"text-anchor": anchor})
     drawing.top += _LINE_HEIGHT
     return drawing.finish()
@@ -141,21 +179,3 @@ def draw_forest(table: Element, title: str, palette: Palette) -> str:
 def _letters(text: str) -> int:
     """Return a text's width in Latin letters."""
     return sum(2 if east_asian_width(each) in "WF" else 1 for each in text)
-
-
-def _add_marks(drawing: _Drawing, marks: Element, plot_left: float, palette: Palette) -> None:
-    """Add the estimate, its interval and the reference line to the current row. The page places them in per cent."""
-
-    def place(mark: Element, name: str) -> str:
-        return f"{_MARGIN + plot_left + float(mark.attrib[name].removesuffix('%')) / 100 * _FOREST_WIDTH:g}"
-
-    middle = f"{drawing.top + _LINE_HEIGHT / 2:g}"
-    for mark in marks:
-        if mark.tag == "circle":
-            SubElement(drawing.root, "circle", cx=place(mark, "cx"), cy=middle, r="3.5", fill=palette["accent"])
-        elif mark.get("class") == "reference":
-            line = f"M{place(mark, 'x1')} {drawing.top:g}v{_LINE_HEIGHT}"
-            SubElement(drawing.root, "path", d=line, stroke=palette["soft"])
-        else:
-            line = f"M{place(mark, 'x1')} {middle}H{place(mark, 'x2')}"
-            SubElement(drawing.root, "path", {"d": line, "stroke": palette["accent"], "stroke-width": "1.5"})

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from fedward_cli.records import Result, SiteResult, Split
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_cli.report.wording import plural, split_term
 from fedward_cli.runs import Run
 from fedward_protocol.datasets.enrolment import CohortFolder
@@ -74,6 +74,11 @@ class SplitSize:
             )
         return f"about {text}" if self.has_noise else text
 
+    def cell(self) -> Figure:
+        """Return the size for a table."""
+        note = "approximate" if self.has_noise else ""
+        return Figure(str(self), note, cases=self.cases, patients=self.patients, positives=self.positives)
+
 
 def study_section(result: Result, board: list[SplitScores], settings: Mapping[str, str]) -> StudySection:
     """Build the part of the report that describes the study, counts its cases, and lists what a paper still needs.
@@ -129,10 +134,10 @@ def column_name(split: str, result: Result) -> str:
 
 def _flow(result: Result, board: list[SplitScores]) -> Table:
     columns = {column_name(split, result): sizes for split, sizes in split_sizes(result, board).items()}
-    rows = [
-        [site.name, _unusable(site.skipped_cases), *(str(each.get(site.name, UNKNOWN)) for each in columns.values())]
-        for site in result.sites
-    ]
+    rows = []
+    for site in result.sites:
+        cells = [sizes[site.name].cell() if site.name in sizes else UNKNOWN for sizes in columns.values()]
+        rows.append([site.name, _unusable(site.skipped_cases), *cells])
     if len(rows) > 1:
         skipped = sum(site.skipped_cases for site in result.sites)
         rows.append([ALL_SITES, _unusable(skipped), *(_total(list(each.values())) for each in columns.values())])
@@ -140,7 +145,7 @@ def _flow(result: Result, board: list[SplitScores]) -> Table:
 
 
 def _unusable(cases: int) -> str:
-    return plural(cases, "case") if cases else "none reported"
+    return Figure(plural(cases, "case"), value=cases) if cases else "none reported"
 
 
 def is_left_out(site: SiteResult, result: Result) -> bool:
@@ -220,8 +225,8 @@ def _total(groups: Sequence[SplitSize]) -> str:
         total([group.patients for group in known]),
         total([group.positives for group in known]),
         any(group.has_noise for group in known),
-    )
-    return f"at least {summed}" if 0 < len(known) < len(groups) else str(summed)
+    ).cell()
+    return summed.extended(f"at least {summed}", "at least") if 0 < len(known) < len(groups) else summed
 
 
 def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:

@@ -12,7 +12,7 @@ from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report import wording
 from fedward_cli.report.charts import Forest, forest
 from fedward_cli.report.presence import MIXED_DICE, as_shown
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_protocol.scores.estimates.intervals import Estimate, independent_difference
 from fedward_protocol.scores.presence import FALSE_ALARMS
 
@@ -118,7 +118,8 @@ def _table(rows: Sequence[_Row], main: str, sites: int, result: Result) -> Table
         released = {site for score in row.values() for site in score.sites}
         figures = [wording.figure(row.get(metric)) for metric in metrics]
         size = _size(row, result)
-        lines.append([_name(first), _class(first, result), size, f"{len(released)} of {sites}", *figures])
+        of_sites = Figure(f"{len(released)} of {sites}", value=len(released), all=sites)
+        lines.append([_name(first), _class(first, result), size, of_sites, *figures])
     titles = [wording.title_in(metric, result) for metric in metrics]
     return Table(["subgroup", "class", f"{result.counted}s", "sites", *titles], lines).without_empty_columns()
 
@@ -136,9 +137,12 @@ def _differences(rows: Sequence[_Row], main: str, result: Result) -> Table:
     return Table(header, cells).without_empty_columns()
 
 
-def _signed(difference: Estimate) -> str:
-    interval = "no CI" if difference.low is None else f"{difference.low:+.3f} to {difference.high:+.3f}"
-    return f"{difference.value:+.3f} ({interval})"
+def _signed(difference: Estimate) -> Figure:
+    value = f"{difference.value:+.3f}"
+    if difference.low is None:
+        return Figure(f"{value} (no CI)", value=value)
+    low, high = f"{difference.low:+.3f}", f"{difference.high:+.3f}"
+    return Figure(f"{value} ({low} to {high})", value=value, low=low, high=high)
 
 
 def _name(score: SubgroupScore) -> str:
@@ -151,6 +155,7 @@ def _class(score: SubgroupScore, result: Result) -> str:
 
 def _size(row: _Row, result: Result) -> str:
     about = "about " if any(score.has_noise for score in row.values()) else ""
+    note = "approximate" if about else ""
     negative, positive = "negative", "positive"
     if result.decision_rule and result.decision_rule.unordered_classes:
         negative, positive = result.decision_rule.unordered_classes
@@ -159,9 +164,11 @@ def _size(row: _Row, result: Result) -> str:
         structure = result.regions[0] if len(result.regions) == 1 else "a structure"
         sides = {f"with {structure}": row.get("dice"), "without": row[FALSE_ALARMS]}
     if any(sides.values()):
-        return about + ", ".join(f"{score.patients:,} {side}" for side, score in sides.items() if score)
+        counts = {side: score.patients for side, score in sides.items() if score}
+        text = ", ".join(f"{patients:,} {side}" for side, patients in counts.items())
+        return Figure(about + text, note, **{f"n {side}": patients for side, patients in counts.items()})
     patients = next(iter(row.values())).patients
-    return f"{about}{patients:,}" if patients else UNKNOWN
+    return Figure(f"{about}{patients:,}", note, value=patients) if patients else UNKNOWN
 
 
 def _notes(scores: Sequence[SubgroupScore], sites: int) -> Iterator[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fedward_cli.records.result import ClassifiedTarget
-from fedward_cli.report.table import Table
+from fedward_cli.report.table import Figure, Table
 from fedward_protocol.classifier import show_threshold
 
 RULE = "Each of these targets is predicted as positive if its probability is at least its threshold:"
@@ -24,7 +24,7 @@ def threshold_table(targets: Iterable[ClassifiedTarget]) -> Table:
     for target in tabulated(targets):
         negative, positive = ("", "") if target.is_finding else target.classes
         threshold = show_threshold(0.5 if target.threshold is None else target.threshold)
-        rows.append([target.name, positive, negative, threshold, _source(target)])
+        rows.append([target.name, positive, negative, Figure.of(threshold), _source(target)])
     return Table(["target", "positive", "negative", "threshold", "source"], rows).without_empty_columns()
 
 

@@ -12,7 +12,7 @@ from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import UNBOUNDED, OverlapState
 from fedward_cli.report import thresholds
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_protocol.classifier import show_threshold
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.releases import Release, release_of
@@ -168,19 +168,25 @@ def decisions(result: Result) -> list[str]:
     return [*sentences, thresholds.RULE] if thresholds.tabulated(targets) else sentences
 
 
-def figure(score: Score | None, *, names_interval: bool = False) -> str:
+def figure(score: Score | None, *, names_interval: bool = False) -> Figure:
     """Return a value with its interval, 0.892 (0.880 to 0.903), and a mark if it is approximate."""
     if score is None:
-        return UNKNOWN
-    value = f"{APPROXIMATELY if score.error_bound else ''}{number(score.value, score)}"
+        return Figure(UNKNOWN)
+    cell = marked_value(score)
     if score.low is not None and score.high is not None:
-        name = "95% CI " if names_interval else ""
-        value += f" ({name}{number(score.low, score)} to {number(score.high, score)})"
+        low, high = number(score.low, score), number(score.high, score)
+        cell = cell.extended(f"{cell} ({'95% CI ' if names_interval else ''}{low} to {high})", low=low, high=high)
     if not score.label:
-        return value
+        return cell
     # The tables of labels have no column for the basis.
-    weighting = ", mean of sites" if score.statistic == "mean of sites" else ""
-    return value + weighting + _without(score)
+    basis = (", mean of sites" if score.statistic == "mean of sites" else "") + _without(score)
+    return cell.extended(cell + basis, basis.removeprefix(", "))
+
+
+def marked_value(score: Score) -> Figure:
+    """Return a score's value, with a mark if it is approximate."""
+    value = number(score.value, score)
+    return value.extended(APPROXIMATELY + value, "approximate") if score.error_bound else value
 
 
 def _without(score: Score) -> str:
@@ -215,27 +221,31 @@ def sentence(text: str) -> str:
     return f"{text.removesuffix('.')}." if text else ""
 
 
-def number(value: float, score: Score) -> str:
+def number(value: float, score: Score) -> Figure:
     """Format a value with the digits that suit the metric and magnitude of `score`, and with a sign for a gain."""
     sign = "+" if score.statistic == "gain" else ""
     size = max(abs(each or 0) for each in (score.value, score.low, score.high))
     if size >= 1e6 or 0 < size < 0.002:
-        return f"{value:{sign}.2g}"
+        return Figure.of(f"{value:{sign}.2g}")
     digits = 1 if size >= 100 else digits_of(unmixed(score.metric))
-    return f"{value:{sign}.{digits}f}"
+    return Figure.of(f"{value:{sign}.{digits}f}")
 
 
 def plural(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def size(score: Score, counted: str = "") -> str:
+def size(score: Score, counted: str = "") -> Figure:
     """Return a score's sample size as text, such as "12 patients"."""
-    if score.statistic == "pooled" and score.cases:
-        return plural(score.cases, score.case_noun)  # a sensitivity also has its patients, but counts each case
-    if score.patients:
-        return f"{'about ' if score.has_noise else ''}{plural(score.patients, counted or score.counted)}"
-    return plural(score.cases, score.case_noun) if score.cases else "unknown"
+    # A pooled sensitivity also has its patients, but counts each case.
+    if score.patients and not (score.statistic == "pooled" and score.cases):
+        size = _count(score.patients, counted or score.counted)
+        return size.extended(f"about {size}", "approximate") if score.has_noise else size
+    return _count(score.cases, score.case_noun) if score.cases else Figure("unknown")
+
+
+def _count(count: int, noun: str) -> Figure:
+    return Figure(plural(count, noun), f"{noun}s", value=count)
 
 
 def basis(score: Score, stratum: str = "site") -> str:

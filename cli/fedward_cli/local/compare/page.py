@@ -20,7 +20,6 @@ from fedward_cli.report.page_files import write_page
 from fedward_cli.report.paired.partition import NoPartitionError, Partition
 from fedward_cli.report.paired.scores import PairedScores, Trained, training_name
 from fedward_cli.report.paired.tables import INTERVALS, notes_on, tables_of, write_scores
-from fedward_cli.report.rendering import render
 from fedward_cli.report.settings import settings_of
 from fedward_cli.report.site_classes import SiteClasses, site_classes
 from fedward_cli.report.table import Table
@@ -77,7 +76,8 @@ def write_comparison(
     write_csv(out / f"{_CURVES}.csv", header, (point[: len(header)] for point in points))
     joined = dict(_joined_folds(paired)) if paired.folds else {}
     _write_folds(out / "folds.csv", joined)
-    page = render(
+    write_page(
+        out / PAGE,
         "paired.html",
         paired=paired,
         splits=splits,
@@ -90,7 +90,6 @@ def write_comparison(
         notes=[*changes, INTERVALS, *notes_on(paired)],
         reports={str(run): Path(os.path.relpath(run.folder / REPORT, out)).as_posix() for run in paired.trainings},
     )
-    write_page(out / PAGE, page)
     return out / PAGE
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from fedward_cli.report.csv_files import write_csv
 from fedward_cli.report.paired.linear_heads import notes_on_equal_fits
 from fedward_cli.report.paired.partition import LIMITS
 from fedward_cli.report.paired.scores import PairedScores
-from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS
 from fedward_protocol.scores.known_metrics import digits_of
 from fedward_protocol.scores.presence import FALSE_ALARMS
@@ -226,12 +226,12 @@ def _overall(scores: Sequence[ComparedScore], subject: str) -> Table:
         [
             score.title,
             value_text(score),
-            ", ".join(_number(score.seeds.get(seed), score) for seed in seeds) if has_several_seeds else "",
-            ", ".join(_number(score.by_fold.get(fold), score) for fold in _fold_numbers(scores)),
+            _each(score.seeds, seeds, score) if has_several_seeds else "",
+            _each(score.by_fold, _fold_numbers(scores), score),
             difference_text(score),
             _secondary(score.secondary) if score.secondary else "",
-            f"{score.steps:,}" if score.steps else UNKNOWN,
-            f"{(score.cpu_seconds or 0) / 60:.1f}",
+            Figure.of(score.steps) if score.steps else UNKNOWN,
+            Figure.of(f"{(score.cpu_seconds or 0) / 60:.1f}"),
         ]
         for score in scores
     ]
@@ -267,13 +267,20 @@ def _by_site(overall: Sequence[ComparedScore], of_sites: Sequence[ComparedScore]
     return Table(["training", *(f"{site} ({size})" for site, size in sizes.items())], rows if sizes else [])
 
 
-def _number(value: float | None, score: ComparedScore, sign: str = "") -> str:
-    return UNKNOWN if value is None else f"{value:{sign}.{digits_of(score.metric)}f}"
+def _number(value: float | None, score: ComparedScore, sign: str = "") -> Figure:
+    return Figure(UNKNOWN) if value is None else Figure.of(f"{value:{sign}.{digits_of(score.metric)}f}")
+
+
+def _each(values: Mapping[int, float], keys: Sequence[int], score: ComparedScore) -> Figure:
+    """Return one cell with the value of each seed or fold."""
+    text = ", ".join(_number(values.get(key), score) for key in keys)
+    return Figure(text, "", **{str(key): _number(value, score) for key, value in values.items()})
 
 
 def _secondary(score: ComparedScore) -> str:
     # Beside a Dice, a false-positive rate of 1.000 would look like a perfect score.
-    return f"{100 * score.value:.3g} %" if score.metric == FALSE_ALARMS else _number(score.value, score)
+    value = _number(score.value, score)
+    return value.extended(f"{100 * score.value:.3g} %") if score.metric == FALSE_ALARMS else value
 
 
 def _title(score: ComparedScore) -> str:
@@ -287,7 +294,8 @@ def value_text(score: ComparedScore) -> str:
     value = _number(score.value, score)
     if score.value_low is None:
         return value
-    return f"{value} ({_number(score.value_low, score)} to {_number(score.value_high, score)})"
+    low, high = _number(score.value_low, score), _number(score.value_high, score)
+    return value.extended(f"{value} ({low} to {high})", low=low, high=high)
 
 
 def difference_text(score: ComparedScore) -> str:
@@ -296,5 +304,6 @@ def difference_text(score: ComparedScore) -> str:
         return ""
     value = _number(score.difference, score, "+")
     if score.low is None:
-        return f"{value} (no CI)"
-    return f"{value} ({_number(score.low, score, '+')} to {_number(score.high, score, '+')})"
+        return value.extended(f"{value} (no CI)")
+    low, high = _number(score.low, score, "+"), _number(score.high, score, "+")
+    return value.extended(f"{value} ({low} to {high})", low=low, high=high)

@@ -79,6 +79,7 @@ def test_each_patient_has_a_dot_but_not_in_the_copy_for_others(tmp_path):
     out = local_run(tmp_path / "run")
     assert dots(write_report(out)) == [4, 50, 80]
     assert dots(write_report_without_scans(out)) == []
+    assert not [path for path in out.glob("report-files/*") if "0.04" in path.read_text("utf-8")]
 
 
 def test_an_interrupted_erasure_leaves_no_report_with_the_patient(tmp_path):

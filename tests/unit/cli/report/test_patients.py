@@ -1,6 +1,7 @@
 """The table of patients by split, hospital, class and subgroup."""
 
 import pytest
+from bs4 import BeautifulSoup
 from tests.unit.cli.report.scored_runs import MODEL, classified, ended, per_case, predictions, read_csv, texts
 from tests.unit.protocol.job_tokens import job_token
 
@@ -37,8 +38,11 @@ def report(out, sent, **settings):
     ended(out, {}, dict.fromkeys(sent, test), MODEL.digest, statuses, **(JOB | settings))
 
 
-def table_of(out, name="patients"):
-    return {row.pop("number (%)"): row for row in read_csv(out / f"report-files/{name}.csv")}
+def table_of(out, position=0):
+    page = BeautifulSoup((out / "report.html").read_text("utf-8"), "html.parser")
+    table = page.select("#patients table")[position]
+    header, *rows = ([cell.text for cell in row.select("th, td")] for row in table.select("tr"))
+    return {row[0]: dict(zip(header[1:], row[1:], strict=True)) for row in rows}
 
 
 def column_of(out, split):
@@ -58,7 +62,7 @@ def test_the_hospitals_counts_are_added_up(tmp_path):
         "age: =30": "38 (47.5%)",
         "age: other or unknown": "8 (10.0%)",
     }
-    assert table_of(tmp_path, "patients-by-hospital")["south, age: 20-29"]["test"] == "20 (100.0%)"
+    assert table_of(tmp_path, 1)["south, age: 20-29"]["test"] == "20 (100.0%)"
     rows = [list(row.values()) for row in read_csv(tmp_path / "tables/patients.csv")]
     assert ["training", "south", "subgroup", "age", "'=30", "8"] in rows
     assert all("50 (62.5%)" in text.replace("\\", "") for text in texts(tmp_path)[1:])

@@ -83,7 +83,8 @@ def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):
         assert value == tracked[f"{split}_auc"] == pytest.approx(roc_auc_score(labels, scores), abs=1e-3)
         assert float(rows[split, "", "sensitivity"]["value"]) == pytest.approx(recall_score(labels, scores > 0.5))
         figure, basis = f"AUC {value:.3f} ({low:.3f} to {high:.3f})", f"pooled over {len(labels)} cases"
-        assert all(f"{figure} {basis}" in text for text in shown[1:])
+        assert all(figure in text for text in shown[1:])
+        assert [f"{figure} {basis}" in text for text in shown[1:]] == [split != "validation", True]
         named = figure.replace("(", "(95% CI ")
         assert (f"{split.capitalize()} {named}, {basis}" in shown[0]) == (split != "validation")
     assert result.metrics == {"auc": tracked["validation_auc"]}
