@@ -13,13 +13,14 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, crash_place, negotiate, peer_identity, peer_issued_at, to_message
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import events
+from fedward_server import events, summed_test
 from fedward_server.calls import Context, count_refusal, refusing
 from fedward_server.connections import HEARTBEAT_S, Session, wait_for_change
 from fedward_server.job import Job
 from fedward_server.messages import (
     check_certificate,
     check_job,
+    check_main_scores,
     check_metrics,
     check_not_dismissed,
     check_site,
@@ -122,6 +123,10 @@ class Attendance:
                     yield pb.HubMessage(sum=step_for(state, session.site, job.layout, proposed))
                     asked = (state.sum_id, state.sum_step)
                     continue
+                if summed_test.is_asked(state, session.site) and (state.test_sum.id, state.test_sum.step) != asked:
+                    yield pb.HubMessage(sum=summed_test.step_for(state, session.site))
+                    asked = (state.test_sum.id, state.test_sum.step)
+                    continue
                 if job.clock.now() >= heartbeat_at:
                     yield pb.HubMessage(heartbeat=pb.Heartbeat())
                     heartbeat_at = job.clock.now() + HEARTBEAT_S
@@ -156,8 +161,11 @@ class Attendance:
             case "evaluation":
                 check_metrics(message.evaluation.metrics, self._job.plan.evaluation.most_metrics)
                 Summaries.read(message.evaluation.summaries).check(message.evaluation.metrics)
+                check_main_scores(message.evaluation.main_scores)
                 make_event = _tested if message.evaluation.test else _evaluated
                 await self._job.record(partial(make_event, site, message.evaluation))
+            case "sum" if self._job.state.tested is not None:
+                await self._job.record(partial(summed_test.read_post, site, message.sum))
             case "sum":
                 await self._job.record(partial(read_post, site, message.sum, self._job.layout))
             case "failure":
@@ -171,7 +179,8 @@ def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined |
     check_job(hello.job, state)
     site = state.sites[hello.site]
     # A gateway sends only the counts of the job's start, and none once they have changed.
-    patients = read_counts(hello.patients, state.plan) or (site.cases.patients if site.cases else {})
+    # Those of a summed test arrive with the test.
+    patients = (site.cases.patients if site.cases else {}) | read_counts(hello.patients, state.plan)
     cases = events.Cases(
         training=hello.training_cases,
         validation=hello.validation_cases,

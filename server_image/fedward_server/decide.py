@@ -7,13 +7,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from fedward_protocol.healthy_sites import describe_lost_quorum, has_quorum
-from fedward_protocol.plan import Rounds
+from fedward_protocol.plan import Rounds, secure_quorum
 from fedward_protocol.reasons import Reason
-from fedward_server import events, rosters
+from fedward_server import events, rosters, summed_test
 from fedward_server.state import JobState, Masking, Phase, Step
 
 _MIN_REOPENED_S = 1800.0
 """The least time for a test that is made up. Its trainer must first start and read its data again."""
+_MAX_VOID_TEST_SUMS = 8
+"""After so many void sums the sites send their tests in the clear, so that one faulty site cannot hold up the job."""
 _EXCUSED = float("-inf")
 """The time since which an excused site counts as away, so that every grace period for it is over."""
 _NOTHING_TO_LEARN = (
@@ -283,6 +285,10 @@ def _decide_phase(
         return _decide_start(state, away, advanced, now)
     if state.plan.only_tests:
         return _decide_only_test(state, away, advanced, now)
+    if state.tested is not None and state.plan.sums_tests and state.test_sum.step == Step.READY:
+        return _decide_test_members(state, away, advanced, now)
+    if state.tested is not None and state.plan.sums_tests and state.test_sum.step != Step.RELEASE:
+        return _decide_test_sum(state, away, now)
     if state.tested is not None:
         return _decide_test(state, away, advanced, now)
     if state.masking is not None and state.masking.sum is None:
@@ -402,6 +408,50 @@ def _decide_evaluation(
     return _act_on(verdict, events.JobCompleted(at=now, missing=missing), state)
 
 
+def _decide_test_members(
+    state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
+) -> Record | Wait:
+    """Wait for the training sites' tests as long as for clear ones, and then name the members of their sum."""
+    summing = state.test_sum
+    quorum = secure_quorum(len(state.plan.training_sites))
+    untested = set(state.plan.training_sites).intersection(state.untested_sites)
+    able = untested - state.failed_sites.keys() - _excused(away)
+    ready = able.intersection(summing.ready) - away.keys()
+    # A sum that may have been opened can only be repeated.
+    earlier = set(max((summing.ready[site].earlier for site in able.intersection(summing.ready)), default=()))
+    wanted = earlier or able
+
+    ended = partial(events.TestSumEnded, at=now, released=tuple(sorted(ready)))
+    if summing.voided >= _MAX_VOID_TEST_SUMS:
+        return Record(ended(why=f"{summing.voided} sums in a row were void"))
+    if wanted <= able and len(wanted) >= quorum:
+        closes_at = max((_test_deadline(state, site, away, advanced) for site in wanted - ready), default=now)
+        if now < closes_at:
+            return Wait(closes_at)
+    if lacking := earlier - ready:
+        return Record(ended(why=f"the sum must be repeated, and lacks {', '.join(sorted(lacking))}"))
+    if len(wanted & ready) < quorum:
+        return Record(ended(why=f"fewer than {quorum} sites can add their tests"))
+    return Record(events.TestSumBegun(at=now, members=tuple(sorted(wanted & ready))))
+
+
+def _decide_test_sum(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+    """Open the sum of the tests once all members have revealed their shares, or void it if one cannot."""
+    summing = state.test_sum
+    assert summing.begun is not None, "the members have been named"
+    owing = set(summing.members) - summing.posts_of(Step.REVEAL).keys()
+    if not owing:
+        return Record(summed_test.open_sum(state, now))
+    # A member's secrets end with its session.
+    present = set(state.untested_sites) - state.failed_sites.keys() - away.keys() - summing.out
+    lost = owing - present
+    deadline = summing.begun.at + state.plan.rounds.deadline_s + state.plan.rounds.grace_s
+    if not lost and now < deadline:
+        return Wait(deadline)
+    missing = lost or owing - summing.posts_of(summing.step).keys()
+    return Record(events.TestSumVoided(at=now, missing=tuple(sorted(missing))))
+
+
 def _decide_test(
     state: JobState, away: Mapping[str, float], advanced: Mapping[str, float], now: float
 ) -> Record | Wait:
@@ -430,8 +480,9 @@ def _test_deadline(state: JobState, site: str, away: Mapping[str, float], advanc
         if site in away:
             # A disconnected site gets only the usual time to come back.
             deadline = min(deadline, max(away[site], state.opened_at) + allowed_s)
-    # A test that still advances is not cut off.
-    return max(deadline, advanced.get(site, state.opened_at) + allowed_s)
+    # A test that still advances is not cut off, and neither is one that has waited for the other sites.
+    counts_from = max(advanced.get(site, state.opened_at), state.test_sum.asked_at.get(site, state.opened_at))
+    return max(deadline, counts_from + allowed_s)
 
 
 def _decide_only_test(

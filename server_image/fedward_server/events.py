@@ -227,7 +227,7 @@ class SumBegun(Event):
 
 
 class SumPosted(Event):
-    """A member has answered a step of the secure sum."""
+    """A member has answered a step of the secure sum of a round, or of the tests."""
 
     kind: Literal["SumPosted"] = "SumPosted"
     site: str
@@ -375,6 +375,43 @@ class ModelSelected(Event):
     missing: tuple[str, ...]
 
 
+class TestReady(Event):
+    """A site has tested the final model, and can join the secure sum of the tests.
+
+    `earlier` are the members of a sum that it has helped to open. It joins only the same again.
+    """
+
+    kind: Literal["TestReady"] = "TestReady"
+    site: str
+    earlier: tuple[str, ...] = ()
+
+
+class TestSumBegun(Event):
+    """The members of the secure sum of the tests are named."""
+
+    kind: Literal["TestSumBegun"] = "TestSumBegun"
+    members: tuple[str, ...]
+
+
+class TestSumVoided(Event):
+    """The sum of the tests has lost the members `missing`. The sites report again that they are ready."""
+
+    kind: Literal["TestSumVoided"] = "TestSumVoided"
+    missing: tuple[str, ...]
+
+
+class TestSumEnded(Event):
+    """The tests are added, or cannot be. A member now sends its main scores, and any other site its clear test."""
+
+    kind: Literal["TestSumEnded"] = "TestSumEnded"
+    released: tuple[str, ...]
+    """The sites that have been waiting for this."""
+    total: bytes = Field(b"", exclude_if=lambda value: not value)
+    """A serialised `TestTotal` message."""
+    why: str = Field("", exclude_if=lambda value: not value)
+    """Why there is no total."""
+
+
 class SiteTested(Event):
     """A site has evaluated the final model on its test cases. `round` is the job's last round, not the model's."""
 
@@ -428,6 +465,10 @@ AnyEvent = (
     | SiteEvaluated
     | SamplesCompared
     | ModelSelected
+    | TestReady
+    | TestSumBegun
+    | TestSumVoided
+    | TestSumEnded
     | SiteTested
     | JobCompleted
     | TestReopened

@@ -37,7 +37,7 @@ INITIAL_MODEL_RETRY_S = 0.1
 """How often the file of the initial model is looked for."""
 
 _AT_ONCE = float("-inf")
-_OF_ONE_SITE = (events.SiteJoined, events.UpdateArrived, events.UpdateReady, events.SumPosted)
+_OF_ONE_SITE = (events.SiteJoined, events.UpdateArrived, events.UpdateReady, events.TestReady, events.SumPosted)
 """The events that concern only the site that caused them, so that the other sites' streams need not wake up."""
 
 log = logging.getLogger(__name__)
@@ -126,7 +126,7 @@ class Job:
         # A site that joins is logged each time it connects.
         if not isinstance(event, (events.SiteJoined, events.SumPosted)):
             log.info(event.kind, extra=_log_fields(event))
-        opens_step = self.state.sum_step != before.sum_step
+        opens_step = (self.state.sum_step, self.state.test_sum.step) != (before.sum_step, before.test_sum.step)
         self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) and not opens_step else None)
 
     def _take_fetched(self, site: str) -> int:

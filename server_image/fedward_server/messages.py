@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from statistics import median_low, mode
 
+from fedward_protocol.classifier import MOST_SCORED_CLASSES
 from fedward_protocol.datasets.patient_counts import count_messages
 from fedward_protocol.pki import Identity
-from fedward_protocol.plan import MOST_METRICS, is_metric_name
+from fedward_protocol.plan import MOST_METRICS, MOST_REGIONS, is_metric_name
 from fedward_protocol.privacy.required_filters import FILTERS_ADDED, added_filter_warning
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
@@ -106,6 +107,20 @@ def check_metrics(metrics: Mapping[str, pb.MeanMetric], most: int = MOST_METRICS
             raise RefusedError(Reason.BAD_METRICS, f"{name[:64]!r} is not a valid name for one")
         if not math.isfinite(mean.sum) or (mean.count == 0 and mean.sum != 0):
             raise RefusedError(Reason.BAD_METRICS, f"{name} is {mean.sum:g} over {mean.count} cases")
+
+
+def check_main_scores(scores: Sequence[pb.MainScore]) -> None:
+    """Check that the scores which a site sends beside the sum of the tests can be stored and shown.
+
+    Raises:
+        RefusedError: BAD_METRICS.
+    """
+    if len(scores) > 2 * (max(MOST_SCORED_CLASSES, MOST_REGIONS) + 1):
+        raise RefusedError(Reason.BAD_METRICS, "too many main scores")
+    for score in scores:
+        has_names = is_metric_name(score.metric) and is_metric_name(f"c{score.label}")
+        if not (has_names and -1 <= score.value <= 1 and math.isfinite(score.low) and math.isfinite(score.high)):
+            raise RefusedError(Reason.BAD_METRICS, "a main score has an invalid name or value")
 
 
 def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None:
@@ -440,6 +455,8 @@ class History:
                 evaluation = pb.Evaluation.FromString(event.evaluation)
                 test = pb.SiteTest(site=event.site, evaluation=evaluation, round=event.round, received_at=event.at)
                 yield pb.Observation(site_test=test)
+            case events.TestSumEnded() if event.total:
+                yield pb.Observation(test_total=pb.TestTotal.FromString(event.total))
 
     def _round(self, closed: events.RoundClosed, made: events.ModelMade) -> Iterator[pb.Observation]:
         counted = [self._arrivals[site] for site in sorted(closed.counted)]
@@ -467,6 +484,8 @@ def round_of(observation: pb.Observation) -> int:
         return observation.round_closed.round
     if observation.WhichOneof("body") == "site_test":
         return observation.site_test.round
+    if observation.WhichOneof("body") == "test_total":
+        return observation.test_total.round
     if observation.WhichOneof("body") == "site_validation":
         return observation.site_validation.round
     return observation.site_round.round

@@ -133,6 +133,51 @@ class Masking:
 
 
 @dataclass(frozen=True, slots=True)
+class TestSum:
+    """The secure sum of the training sites' tests: which sites are ready, and how far their sum is."""
+
+    ready: Mapping[str, events.TestReady] = field(default_factory=dict)
+    begun: events.TestSumBegun | None = None
+    posts: Mapping[int, Mapping[str, bytes]] = field(default_factory=dict)
+    """The members' answers, by step and then by site."""
+    out: frozenset[str] = frozenset()
+    """The members that have left the sum."""
+    voided: int = 0
+    """The number of earlier sums."""
+    asked_at: Mapping[str, float] = field(default_factory=dict)
+    """When each site that has waited for the others was last asked for its test. Its deadline counts from then."""
+    ended: events.TestSumEnded | None = None
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return self.begun.members if self.begun else ()
+
+    @property
+    def step(self) -> pb.SumStep.Step.ValueType:
+        """The step that is open."""
+        if self.ended is not None:
+            return Step.RELEASE
+        if self.begun is None:
+            return Step.READY
+        for step in (Step.KEYS, Step.SHARES, Step.MASK):
+            if len(self.posts_of(step)) < len(self.members):
+                return step
+        return Step.REVEAL
+
+    @property
+    def id(self) -> bytes:
+        """Identifies the open sum, or the wait for its members. With the time, a restored hub uses no id twice."""
+        return hashlib.sha256(repr(("test", self.voided, self.begun)).encode()).digest()
+
+    @property
+    def total(self) -> pb.TestTotal | None:
+        return pb.TestTotal.FromString(self.ended.total) if self.ended and self.ended.total else None
+
+    def posts_of(self, step: int) -> Mapping[str, bytes]:
+        return self.posts.get(step, {})
+
+
+@dataclass(frozen=True, slots=True)
 class JobState:
     """The state of a job at the aggregator, as its recorded events give it. Times are Unix seconds."""
 
@@ -212,6 +257,8 @@ class JobState:
     void_rounds: frozenset[int] = frozenset()
     """The rounds whose updates could not be summed."""
     awaits_upgrade_since: float | None = None
+    test_sum: TestSum = field(default_factory=TestSum)
+    """Only if the plan sums the tests."""
 
     @property
     def best_sites(self) -> ModelSites:

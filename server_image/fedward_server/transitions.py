@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
+from fedward_protocol.datasets.patient_counts import read_counts
 from fedward_protocol.label_check.evidence import Evidence, evidence_of_scores
 from fedward_protocol.label_check.verdicts import judge
 from fedward_protocol.members import Members
@@ -13,12 +15,15 @@ from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.overall import WITHHELD, awaits_first_score, is_outdated
 from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.splits import Split
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.scores import Evaluated, combine, has_score, means_by_presence, smallest_sizes, thresholds
 from fedward_server.screening import Conduct
 from fedward_server.selection import Attendance, Candidate, Selection
-from fedward_server.state import JobState, Masking, Part, Phase, Site, TimedRound, TimedValidation
+from fedward_server.state import JobState, Masking, Part, Phase, Site, TestSum, TimedRound, TimedValidation
+
+_Sum = TypeVar("_Sum", Masking, TestSum)
 
 _TIMED_ROUNDS = 5
 """The number of recent rounds from which a job's pace is taken."""
@@ -72,6 +77,10 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
         case events.UpgradeEnded():
             waited_s = event.at - (state.awaits_upgrade_since or event.at)
             return replace(state, awaits_upgrade_since=None, started_at=state.started_at + waited_s, opened_at=event.at)
+        case events.SumPosted() | events.SumLeft() if state.tested is not None:
+            return replace(state, test_sum=_take_post(state.test_sum, event))
+        case events.TestReady() | events.TestSumBegun() | events.TestSumVoided() | events.TestSumEnded():
+            return replace(state, test_sum=_advance_test_sum(state.test_sum, event))
         case events.UpdateReady() | events.SumBegun() | events.SumPosted() | events.SumLeft():
             return replace(state, masking=state.masking and _advance_sum(state.masking, event))
         case events.SumVoided():
@@ -120,11 +129,32 @@ def _advance_sum(
             return replace(masking, ready={**masking.ready, event.site: event})
         case events.SumBegun():
             return replace(masking, sum=event)
-        case events.SumPosted():
-            posts_of_step = {**masking.posts_of(event.step), event.site: event.data}
-            return replace(masking, posts={**masking.posts, event.step: posts_of_step})
-        case events.SumLeft():
-            return replace(masking, out=masking.out | {event.site})
+        case events.SumPosted() | events.SumLeft():
+            return _take_post(masking, event)
+
+
+def _take_post(summing: _Sum, event: events.SumPosted | events.SumLeft) -> _Sum:
+    if isinstance(event, events.SumLeft):
+        return replace(summing, out=summing.out | {event.site})
+    posts_of_step = {**summing.posts_of(event.step), event.site: event.data}
+    return replace(summing, posts={**summing.posts, event.step: posts_of_step})
+
+
+def _advance_test_sum(
+    summing: TestSum, event: events.TestReady | events.TestSumBegun | events.TestSumVoided | events.TestSumEnded
+) -> TestSum:
+    match event:
+        case events.TestReady():
+            asked_at = {**summing.asked_at, event.site: event.at}
+            return replace(summing, ready={**summing.ready, event.site: event}, asked_at=asked_at)
+        case events.TestSumBegun():
+            return replace(summing, begun=event)
+        case events.TestSumVoided():
+            # The sites report again, because they may have helped to open this sum since their last report.
+            asked_at = {**summing.asked_at, **dict.fromkeys(summing.members, event.at)}
+            return TestSum(voided=summing.voided + 1, asked_at=asked_at)
+        case events.TestSumEnded():
+            return TestSum(asked_at={**summing.asked_at, **dict.fromkeys(event.released, event.at)}, ended=event)
 
 
 def _refuse_updates(state: JobState, event: events.UpdatesRefused) -> JobState:
@@ -230,6 +260,10 @@ def _take_test(state: JobState, event: events.SiteTested) -> JobState:
         # An external site does not validate, so its test is its held-out score.
         state = replace(state, held_out={**state.held_out, **_held_out(state.plan, summaries)})
     state = _judge_labels(state, summaries)
+    site = state.sites[event.site]
+    if site.cases is not None and test.HasField("patients"):
+        patients = site.cases.patients | read_counts({Split.TEST: test.patients}, state.plan)
+        state = _with_site(state, event.site, replace(site, cases=site.cases.model_copy(update={"patients": patients})))
     return replace(state, tested=frozenset({event.site, *(state.tested or ())}))
 
 
@@ -237,7 +271,7 @@ def _has_scores(test: pb.Evaluation) -> bool:
     summaries = Summaries.read(test.summaries)
     has_means = any(mean.count for mean in test.metrics.values())
     has_histograms = any(histogram != Histogram() for histogram in summaries.histograms.values())
-    return has_means or has_histograms or bool(summaries.noisy or summaries.rounded)
+    return has_means or has_histograms or bool(summaries.noisy or summaries.rounded or test.main_scores)
 
 
 def _held_out(plan: Plan, summaries: Mapping[str, pb.Summaries]) -> dict[str, Evidence]:

@@ -33,6 +33,7 @@ from fedward_operator.hub.substitutes import check_substitutes
 from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import awaits_choice, violates_privacy
 from fedward_protocol.datasets.scored_masks import ScoredMasks
+from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
 from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
 from fedward_protocol.findings import Finding, doubt
@@ -180,7 +181,8 @@ class JobFile:
     def _trainers(self, sites: Collection[str]) -> Trainers:
         names = training_sites(sites, self.job.spec.evaluation)
         schedules = (self.policies[site].spec.schedule for site in names if site in self.policies)
-        return Trainers(schedules=tuple(filter(None, schedules)), are_own_folders=self.has_own_folders)
+        withholds = any(self.min_cases.get(site, 0 if self.has_own_folders else USUAL_MIN_CASES) > 1 for site in names)
+        return Trainers(tuple(filter(None, schedules)), self.has_own_folders, release_small_groups=not withholds)
 
     def with_spec(self, spec: Mapping[str, Any]) -> JobFile:
         """Return a copy of this job file with another spec, which is given as camelCase JSON."""

@@ -23,7 +23,7 @@ from fedward_node.trainer.alone import train_alone
 from fedward_node.trainer.case_chunks import detach_cases
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.downloads import download
-from fedward_node.trainer.evaluations import Evaluations, gains, presence_gains
+from fedward_node.trainer.evaluations import Evaluations, gain_summaries
 from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.handover import Handover
 from fedward_node.trainer.opt_outs import OptOutWatcher
@@ -53,7 +53,6 @@ from fedward_protocol.quantities import CORE_TURNS
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.releases import SOFTWARE
 from fedward_protocol.rpc import SUPPORTED
-from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 REPORT_FAILURE_S = 60.0
@@ -499,8 +498,8 @@ class Agent:
         )
         # If an opt-out has erased the test meanwhile, storing it would bring that patient's scores back.
         if alone and self._evaluations.test(test.model_digest) is not None:
-            found = await asyncio.to_thread(gains, federated, alone, test.metrics, self._program.min_cases)
-            test.summaries.MergeFrom(Summaries(gains=found, presence=presence_gains(federated, alone)).message())
+            found = await asyncio.to_thread(gain_summaries, federated, alone, test.metrics, self._program.min_cases)
+            test.summaries.MergeFrom(found)
             self._evaluations.store_test(test)
 
     async def _stored_evaluation(self, ref: pb.ModelRef, is_sample: bool) -> pb.Evaluation | None:

@@ -205,6 +205,15 @@ def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
     return cases
 
 
+def gain_summaries(federated: CaseScores, alone: CaseScores, metrics: Container[str], min_cases: int) -> pb.Summaries:
+    """Return all gains of a test. Those of fewer than `min_cases` patients stand apart, and leave only in a sum."""
+    large = gains(federated, alone, metrics, min_cases)
+    small = {name: each for name, each in gains(federated, alone, metrics).items() if name not in large}
+    summaries = Summaries(gains=large, presence=presence_gains(federated, alone)).message()
+    summaries.small_gains.MergeFrom(Summaries(gains=small).message().gains)
+    return summaries
+
+
 def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str], min_cases: int = 0) -> dict[str, Moments]:
     """Return the moments of each metric's score with `federated` minus that with `alone`; cases are matched by name."""
     positions = {case: position for position, case in enumerate(alone.cases)}

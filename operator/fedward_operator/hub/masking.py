@@ -64,10 +64,12 @@ class Trainers:
     Attributes:
         schedules: Those of the sites that have one.
         are_own_folders: The sites are only folders of the user who runs the job.
+        release_small_groups: All are known to have no `minCases`, so that their tests need no secure sum.
     """
 
     schedules: tuple[Schedule, ...] = ()
     are_own_folders: bool = False
+    release_small_groups: bool = False
 
 
 CURRENT_TRAINERS = Trainers()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -55,6 +55,7 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
+from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
 
@@ -235,7 +236,7 @@ class Planner:
             )
             job, of_data = with_data_of_sites(job, shared.statistics, heartbeats.keys() - shared.statistics.keys())
             choices += of_data
-            trainers = _trainers(heartbeats.values())
+            trainers = _trainers(heartbeats, of_all_sites.min_cases)
             code = await self._code(owner, spec)
             capabilities = Capabilities.of_sites(versions)
             plan = resolve(job, labels, code, self._federation, weights, ancestors, trainers, capabilities)
@@ -369,13 +370,14 @@ def _reference(files: Mapping[str, str]) -> PlanReference:
     )
 
 
-def _trainers(heartbeats: Collection[Heartbeat | None]) -> Trainers:
+def _trainers(heartbeats: Mapping[str, Heartbeat | None], min_cases: Mapping[str, int]) -> Trainers:
     """Return what a job's training sites have reported that decides about masking."""
     schedules = []
-    for heartbeat in filter(None, heartbeats):
+    for heartbeat in filter(None, heartbeats.values()):
         with suppress(ValidationError):  # the site has no schedule
             schedules.append(Schedule.model_validate_json(heartbeat.schedule, extra="ignore"))
-    return Trainers(tuple(schedules))
+    release_small_groups = all(min_cases.get(site, USUAL_MIN_CASES) <= 1 for site in heartbeats)
+    return Trainers(tuple(schedules), release_small_groups=release_small_groups)
 
 
 def _shown(choice: Choice) -> dict[str, str]:

@@ -377,7 +377,14 @@ def resolve(
         plan = plan.model_copy(update={"lacks_channels": True})
     if plan.model.is_built_in and plan.evaluation.noise is None:
         plan = plan.model_copy(update={"sends_counts_and_sizes": True})
-    return plan
+    return plan.model_copy(update={"sums_tests": _sums_tests(spec, plan, trainers, capabilities)})
+
+
+def _sums_tests(spec: FederatedJobSpec, plan: Plan, trainers: masking.Trainers, capabilities: Capabilities) -> bool:
+    """Return whether the training sites add their tests under masks. They do wherever that can work, and adds cells."""
+    if spec.image or capabilities.is_ruled_out(Capability.SUMMED_TESTS):
+        return False  # an own image may be of the last release, which lacks the field
+    return plan.can_sum_tests and plan.rounds.count > 0 and not trainers.release_small_groups
 
 
 def _lacks_channels(spec: FederatedJobSpec) -> bool:

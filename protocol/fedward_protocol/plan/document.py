@@ -86,6 +86,11 @@ class Plan(Frozen):
 
     The review of a plan without it has listed neither, so its approval covers neither.
     """
+    sums_tests: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether the training sites add their tests' cells under masks, also those of fewer than `minCases` patients.
+
+    The review of a plan without it has not listed that, so its approval does not cover it.
+    """
     numbering_clash: str = Field("", exclude_if=lambda value: not value)
     """Why a program may submit nothing unless it calls `federation.cases()`: a number has two meanings at the sites."""
     lacks_channels: bool = Field(False, exclude_if=lambda value: not value)
@@ -96,7 +101,19 @@ class Plan(Frozen):
     def _sums_hide_their_parts(self) -> Plan:
         if self.aggregation.is_secure and self.rounds.quorum < secure_quorum(len(self.training_sites)):
             raise ValueError(f"secure aggregation needs a quorum of {secure_quorum(len(self.training_sites))}")
+        if self.sums_tests and not self.can_sum_tests:
+            raise ValueError("only the exact tests of a built-in task with secure aggregation are added, and no folds")
         return self
+
+    @property
+    def can_sum_tests(self) -> bool:
+        """Whether the training sites' tests can be added under masks.
+
+        The tests of a cross-validation's folds add up to the datasets. Their totals, minus the statistics that the
+        large sites share, would be a small site's patients.
+        """
+        has_exact_tests = self.model.is_built_in and self.evaluation.noise is None and bool(self.data.test_share)
+        return has_exact_tests and self.aggregation.is_secure and self.data.fold is None
 
     @property
     def sections(self) -> dict[str, Frozen]:

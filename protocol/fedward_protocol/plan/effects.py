@@ -92,6 +92,7 @@ EFFECTS: Mapping[str, Effect] = {
     "numberingClash": _OF_THE_RUN,
     "lacksChannels": _OF_THE_RUN,
     "sendsCountsAndSizes": Effect(Disclosure.IF_ON, method=False),
+    "sumsTests": Effect(Disclosure.IF_ON, method=False),
     # A continued job keeps the split of its ancestors.
     "ancestors": Effect(Disclosure.ANY, SplitEffect.CASES, method=False),
     "model.task": Effect(Disclosure.ANY, SplitEffect.CASES),

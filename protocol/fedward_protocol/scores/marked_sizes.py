@@ -44,6 +44,9 @@ ANY_SIZE = 0.0
 GRID = tuple(float(f"{digit}e{exponent}") for exponent in range(-6, 7) for digit in (1, 2, 5))
 """The sizes that validation can choose. They are fixed, so that a model stores no patient's size."""
 
+STEPS = len(GRID) + 1
+"""The ranges in which a summed test counts the scans: the unmarked ones, and those from each size of the grid."""
+
 _STEPS_PER_DECADE = 3
 _BINS_PER_STEP = 128
 _FIRST_BIN = -len(GRID) * _BINS_PER_STEP
@@ -146,6 +149,21 @@ def protect_sizes(sizes: MarkedSizes, min_cases: int) -> MarkedSizes | None:
     negative = healthy.group_with(healthy.cells or _stand_in(healthy, ill, sizes))
     protected = Histogram(positive, negative, histogram.auc)
     return MarkedSizes(protected, sizes.smallest, ill.unmarked.cases, healthy.unmarked.cases)
+
+
+def cases_by_step(group: Group) -> list[int]:
+    """Return the number of a group's scans in each of the `STEPS`."""
+    counts = [0] * STEPS
+    for cell in group.cells:
+        counts[min(max(_step_of(cell), -1), _LAST_STEP) + 1] += cell.cases
+    return counts
+
+
+def cells_of_steps(counts: Sequence[int]) -> list[Cell]:
+    """Return a cell without patients for each of the `STEPS` that has scans."""
+    unmarked, *marked = counts
+    cells = [_unmarked_cell(unmarked, 0), *(_cell_at(step, cases, 0) for step, cases in enumerate(marked))]
+    return [cell for cell in cells if cell.cases]
 
 
 def share_of_unknown_sizes(sites: Sequence[Histogram]) -> float:
@@ -272,11 +290,8 @@ def _step_of(cell: Cell) -> int:
 
 
 def _cell_at(step: int, cases: int, patients: int) -> Cell:
-    """Return a cell with the sums of an even spread over one step of the grid, so that they show only that step."""
     # The step's last bin stays empty, because only an odd number of bins has a whole mean.
-    centre = _FIRST_BIN + step * _BINS_PER_STEP + (_BINS_PER_STEP - 1) // 2
-    variance = ((_BINS_PER_STEP - 1) ** 2 - 1) // 12
-    return Cell(cases, patients, cases * centre, cases * (centre**2 + variance))
+    return Cell.spread(cases, _FIRST_BIN + step * _BINS_PER_STEP, _BINS_PER_STEP - 1, patients)
 
 
 def _unmarked_cell(cases: int, patients: int) -> Cell:

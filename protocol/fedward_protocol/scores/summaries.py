@@ -120,25 +120,26 @@ class Summaries:
             raise RefusedError(Reason.BAD_METRICS, "more subgroups than a plan can have")
         self._check_presence()
         try:
-            self.noisy.check()
-            self._check_rounded()
-            for subgroup in self.subgroups:
-                subgroup.check()
-            for moments in (*self.moments.values(), *self.gains.values(), *self.presence.values()):
-                moments.check()
-            for histogram in self.histograms.values():
-                histogram.check()
-            self._check_marked_sizes()
+            self.check_values()
         except ValueError as error:
             raise RefusedError(Reason.BAD_METRICS, str(error)) from error
+
+    def check_values(self) -> None:
+        """Raise ValueError for values that no real scores could produce."""
+        self.noisy.check()
+        self._check_rounded()
+        for subgroup in self.subgroups:
+            subgroup.check()
+        for moments in (*self.moments.values(), *self.gains.values(), *self.presence.values()):
+            moments.check()
+        for histogram in self.histograms.values():
+            histogram.check()
+        for sizes in self.marked_sizes.values():
+            sizes.check()
 
     def _check_presence(self) -> None:
         if len(self.presence) > MOST_SUMS or not all(map(is_metric_name, self.presence)):
             raise RefusedError(Reason.BAD_METRICS, "sums of too many regions, or of one with an invalid name")
-
-    def _check_marked_sizes(self) -> None:
-        for sizes in self.marked_sizes.values():
-            sizes.check()
 
     def _check_rounded(self) -> None:
         if len(self.rounded) > _MAX_ROUNDED or not all(map(is_metric_name, self.rounded)):

@@ -304,6 +304,27 @@ class Summaries(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class SmallGainsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Moments: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Moments | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     MOMENTS_FIELD_NUMBER: _builtins.int
     HISTOGRAMS_FIELD_NUMBER: _builtins.int
     GAINS_FIELD_NUMBER: _builtins.int
@@ -319,6 +340,7 @@ class Summaries(_message.Message):
     PRESENCE_FIELD_NUMBER: _builtins.int
     VALIDATION_REVISION_FIELD_NUMBER: _builtins.int
     MARKED_SIZES_FIELD_NUMBER: _builtins.int
+    SMALL_GAINS_FIELD_NUMBER: _builtins.int
     lesion_definition: _builtins.int
     """of the lesion-wise scores; see fedward_protocol.scores.clinical"""
     validation_revision: _builtins.int
@@ -377,6 +399,12 @@ class Summaries(_message.Message):
     def marked_sizes(self) -> _containers.MessageMap[_builtins.str, Global___MarkedSizes]:
         """of the built-in segmentation, by region"""
 
+    @_builtins.property
+    def small_gains(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
+        """The gains that describe fewer than minCases patients; from the trainer to its gateway, which passes them on only
+        inside the sum of the tests.
+        """
+
     def __init__(
         self,
         *,
@@ -395,10 +423,11 @@ class Summaries(_message.Message):
         presence: _abc.Mapping[_builtins.str, Global___Moments] | None = ...,
         validation_revision: _builtins.int = ...,
         marked_sizes: _abc.Mapping[_builtins.str, Global___MarkedSizes] | None = ...,
+        small_gains: _abc.Mapping[_builtins.str, Global___Moments] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "marked_sizes", b"marked_sizes", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "presence", b"presence", "rounded", b"rounded", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans", "validation_revision", b"validation_revision"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "group_sizes", b"group_sizes", "histograms", b"histograms", "label_check", b"label_check", "lesion_definition", b"lesion_definition", "marked_sizes", b"marked_sizes", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "presence", b"presence", "rounded", b"rounded", "small_gains", b"small_gains", "subgroups", b"subgroups", "unsuitable_scans", b"unsuitable_scans", "validation_revision", b"validation_revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1617,6 +1646,9 @@ class Evaluation(_message.Message):
     SUMMARIES_FIELD_NUMBER: _builtins.int
     TEST_FIELD_NUMBER: _builtins.int
     SAMPLE_FIELD_NUMBER: _builtins.int
+    IS_SUMMED_FIELD_NUMBER: _builtins.int
+    MAIN_SCORES_FIELD_NUMBER: _builtins.int
+    PATIENTS_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """of the model that was evaluated: 0 is the initial model"""
     model_digest: _builtins.bytes
@@ -1625,10 +1657,20 @@ class Evaluation(_message.Message):
     """of the test cases instead of the validation cases"""
     sample: _builtins.bool
     """as in Evaluate"""
+    is_summed: _builtins.bool
+    """The gateway sets the next three in a test. If it `is_summed`, its cells have left in a TestTotal, and the message
+    has no scores but `main_scores`.
+    """
     @_builtins.property
     def metrics(self) -> _containers.MessageMap[_builtins.str, Global___MeanMetric]: ...
     @_builtins.property
     def summaries(self) -> Global___Summaries: ...
+    @_builtins.property
+    def main_scores(self) -> _containers.RepeatedCompositeFieldContainer[Global___MainScore]: ...
+    @_builtins.property
+    def patients(self) -> Global___PatientCounts:
+        """if the plan sums the tests; Hello then has none of the test"""
+
     def __init__(
         self,
         *,
@@ -1639,14 +1681,64 @@ class Evaluation(_message.Message):
         summaries: Global___Summaries | None = ...,
         test: _builtins.bool = ...,
         sample: _builtins.bool = ...,
+        is_summed: _builtins.bool = ...,
+        main_scores: _abc.Iterable[Global___MainScore] | None = ...,
+        patients: Global___PatientCounts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["summaries", b"summaries"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["patients", b"patients", "summaries", b"summaries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "metrics", b"metrics", "model_digest", b"model_digest", "round", b"round", "sample", b"sample", "summaries", b"summaries", "test", b"test"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "is_summed", b"is_summed", "main_scores", b"main_scores", "metrics", b"metrics", "model_digest", b"model_digest", "patients", b"patients", "round", b"round", "sample", b"sample", "summaries", b"summaries", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Evaluation: _TypeAlias = Evaluation  # noqa: Y015
+
+@_typing.final
+class MainScore(_message.Message):
+    """A site's own AUC of a class or Dice of a region, to two decimals, which leaves beside the sum of the tests."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    METRIC_FIELD_NUMBER: _builtins.int
+    LABEL_FIELD_NUMBER: _builtins.int
+    IS_GAIN_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    LOW_FIELD_NUMBER: _builtins.int
+    HIGH_FIELD_NUMBER: _builtins.int
+    metric: _builtins.str
+    """"auc", "dice_present", or "dice" for a gain and for BraTS"""
+    label: _builtins.str
+    """the class or region; empty for the mean of all"""
+    is_gain: _builtins.bool
+    """the final model minus the one that the site trained alone"""
+    value: _builtins.float
+    low: _builtins.float
+    """of its 95% CI"""
+    high: _builtins.float
+    def __init__(
+        self,
+        *,
+        metric: _builtins.str = ...,
+        label: _builtins.str = ...,
+        is_gain: _builtins.bool = ...,
+        value: _builtins.float = ...,
+        low: _builtins.float | None = ...,
+        high: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_high", b"_high", "_low", b"_low", "high", b"high", "low", b"low"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_high", b"_high", "_low", b"_low", "high", b"high", "is_gain", b"is_gain", "label", b"label", "low", b"low", "metric", b"metric", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__high: _TypeAlias = _typing.Literal["high"]  # noqa: Y015
+    _WhichOneofArgType__high: _TypeAlias = _typing.Literal["_high", b"_high"]  # noqa: Y015
+    _WhichOneofReturnType__low: _TypeAlias = _typing.Literal["low"]  # noqa: Y015
+    _WhichOneofArgType__low: _TypeAlias = _typing.Literal["_low", b"_low"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__high) -> _WhichOneofReturnType__high | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__low) -> _WhichOneofReturnType__low | None: ...
+
+Global___MainScore: _TypeAlias = MainScore  # noqa: Y015
 
 @_typing.final
 class HubMessage(_message.Message):
@@ -2490,6 +2582,9 @@ class SumStep(_message.Message):
     The sites train first, and report that they are ready. The hub then names the members of a secure sum
     (fedward_protocol.secure_sum). In each of its steps all members post something, which the hub forwards with the next
     step. If a member is lost, the sum is void, and the sites report again that they are ready.
+
+    The training sites' tests are added in the same steps, once for each job. Their vector is short, so it is the post of
+    MASK. The step RELEASE follows, whether or not there is a total.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -2511,6 +2606,8 @@ class SumStep(_message.Message):
         """post nothing, and submit the masked update"""
         REVEAL: SumStep._Step.ValueType  # 5
         """post Shares: of all members' seeds"""
+        RELEASE: SumStep._Step.ValueType  # 6
+        """post nothing, and send the test's Evaluation"""
 
     class Step(_Step, metaclass=_StepEnumTypeWrapper): ...
     NONE: SumStep.Step.ValueType  # 0
@@ -2524,6 +2621,8 @@ class SumStep(_message.Message):
     """post nothing, and submit the masked update"""
     REVEAL: SumStep.Step.ValueType  # 5
     """post Shares: of all members' seeds"""
+    RELEASE: SumStep.Step.ValueType  # 6
+    """post nothing, and send the test's Evaluation"""
 
     @_typing.final
     class PostsEntry(_message.Message):
@@ -2549,6 +2648,7 @@ class SumStep(_message.Message):
     STEP_FIELD_NUMBER: _builtins.int
     POSTS_FIELD_NUMBER: _builtins.int
     TERMS_FIELD_NUMBER: _builtins.int
+    TEST_FIELD_NUMBER: _builtins.int
     id: _builtins.bytes
     """the same from KEYS to REVEAL, and different for each sum"""
     step: Global___SumStep.Step.ValueType
@@ -2560,6 +2660,10 @@ class SumStep(_message.Message):
     def terms(self) -> Global___RoundTerms:
         """in READY and KEYS"""
 
+    @_builtins.property
+    def test(self) -> Global___TestTerms:
+        """in each step of the sum of the tests, instead of `terms`"""
+
     def __init__(
         self,
         *,
@@ -2567,14 +2671,135 @@ class SumStep(_message.Message):
         step: Global___SumStep.Step.ValueType = ...,
         posts: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         terms: Global___RoundTerms | None = ...,
+        test: Global___TestTerms | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms", "test", b"test"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "posts", b"posts", "step", b"step", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "posts", b"posts", "step", b"step", "terms", b"terms", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SumStep: _TypeAlias = SumStep  # noqa: Y015
+
+@_typing.final
+class TestTerms(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def members(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """from KEYS to REVEAL"""
+
+    def __init__(
+        self,
+        *,
+        members: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TestTerms: _TypeAlias = TestTerms  # noqa: Y015
+
+@_typing.final
+class TestTotal(_message.Message):
+    """The total of the training sites' tests (fedward_protocol.scores.summed_test)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Withheld(_message.Message):
+        """A figure that some members have not added. It is missing from the total, or partial if it is a subgroup's."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KIND_FIELD_NUMBER: _builtins.int
+        NAME_FIELD_NUMBER: _builtins.int
+        COLUMN_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        SITES_FIELD_NUMBER: _builtins.int
+        kind: _builtins.str
+        """a field of Summaries, or "patients" """
+        name: _builtins.str
+        column: _builtins.str
+        value: _builtins.str
+        sites: _builtins.int
+        def __init__(
+            self,
+            *,
+            kind: _builtins.str = ...,
+            name: _builtins.str = ...,
+            column: _builtins.str = ...,
+            value: _builtins.str = ...,
+            sites: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["column", b"column", "kind", b"kind", "name", b"name", "sites", b"sites", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class PatientsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___PatientCounts: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___PatientCounts | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    MODEL_DIGEST_FIELD_NUMBER: _builtins.int
+    SUMMARIES_FIELD_NUMBER: _builtins.int
+    PATIENTS_FIELD_NUMBER: _builtins.int
+    WITHHELD_FIELD_NUMBER: _builtins.int
+    ROUND_FIELD_NUMBER: _builtins.int
+    model_digest: _builtins.bytes
+    round: _builtins.int
+    """as in SiteTest"""
+    @_builtins.property
+    def members(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def summaries(self) -> Global___Summaries:
+        """read them with `summaries_of`"""
+
+    @_builtins.property
+    def patients(self) -> _containers.MessageMap[_builtins.str, Global___PatientCounts]:
+        """by split; only the test has rows"""
+
+    @_builtins.property
+    def withheld(self) -> _containers.RepeatedCompositeFieldContainer[Global___TestTotal.Withheld]: ...
+    def __init__(
+        self,
+        *,
+        members: _abc.Iterable[_builtins.str] | None = ...,
+        model_digest: _builtins.bytes = ...,
+        summaries: Global___Summaries | None = ...,
+        patients: _abc.Mapping[_builtins.str, Global___PatientCounts] | None = ...,
+        withheld: _abc.Iterable[Global___TestTotal.Withheld] | None = ...,
+        round: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["summaries", b"summaries"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "model_digest", b"model_digest", "patients", b"patients", "round", b"round", "summaries", b"summaries", "withheld", b"withheld"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TestTotal: _TypeAlias = TestTotal  # noqa: Y015
 
 @_typing.final
 class RoundTerms(_message.Message):
@@ -2947,6 +3172,7 @@ class Observation(_message.Message):
     SITE_ROUND_FIELD_NUMBER: _builtins.int
     ROUND_CLOSED_FIELD_NUMBER: _builtins.int
     SITE_TEST_FIELD_NUMBER: _builtins.int
+    TEST_TOTAL_FIELD_NUMBER: _builtins.int
     SITE_VALIDATION_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def status(self) -> Global___JobStatus: ...
@@ -2956,6 +3182,8 @@ class Observation(_message.Message):
     def round_closed(self) -> Global___RoundClosed: ...
     @_builtins.property
     def site_test(self) -> Global___SiteTest: ...
+    @_builtins.property
+    def test_total(self) -> Global___TestTotal: ...
     @_builtins.property
     def site_validation(self) -> Global___SiteTest:
         """with evaluation.sampleFraction: the final model on all validation patients"""
@@ -2967,13 +3195,14 @@ class Observation(_message.Message):
         site_round: Global___SiteRound | None = ...,
         round_closed: Global___RoundClosed | None = ...,
         site_test: Global___SiteTest | None = ...,
+        test_total: Global___TestTotal | None = ...,
         site_validation: Global___SiteTest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "site_validation", b"site_validation", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "site_validation", b"site_validation", "status", b"status", "test_total", b"test_total"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "site_validation", b"site_validation", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "site_validation", b"site_validation", "status", b"status", "test_total", b"test_total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["status", "site_round", "round_closed", "site_test", "site_validation"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["status", "site_round", "round_closed", "site_test", "test_total", "site_validation"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 

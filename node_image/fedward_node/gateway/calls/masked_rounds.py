@@ -60,7 +60,7 @@ class MaskedRounds:
 
     def __init__(self, folder: Path, certificate: Callable[[], Certificate], audit: JobAudit) -> None:
         self._records = SumRecords(folder)
-        self._certificate = certificate
+        self.certificate = certificate
         self._audit = audit
         self._held: dict[str, HeldUpdate] = {}
         self._changed = asyncio.Event()
@@ -82,7 +82,7 @@ class MaskedRounds:
         """Replace a job's update, unless it is the same."""
         held = self.find(token)
         if held is None or held.identity != identity:
-            masking = Masking(offer, self._records, self._certificate)
+            masking = Masking(offer, self._records, self.certificate)
             held = self._held[token.job.uid] = HeldUpdate(identity, token.attempt, masking, release, report, facts)
             self._notify()
         return held

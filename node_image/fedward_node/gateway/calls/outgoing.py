@@ -8,8 +8,12 @@ import time
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 
+from pydantic import JsonValue
+
 from fedward_node.gateway.audit_log.audit import JobAudit
 from fedward_node.gateway.audit_log.terms import terms_of
+from fedward_node.gateway.calls.final_test import FinalTest
+from fedward_node.gateway.calls.summed_test import SummedTest
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
 from fedward_node.gateway.limits.quota import Quota
@@ -80,7 +84,9 @@ class Outgoing:
         noisy: NoisyReleases,
         subgroups: ExactSubgroups,
         quota: Quota,
+        summed: SummedTest,
     ) -> None:
+        self._test = FinalTest(token, plan, cohorts, summed)
         self._quota = quota
         self._subgroups = subgroups
         self._noisy = noisy
@@ -115,6 +121,7 @@ class Outgoing:
                 self._round = evaluate.model.round
                 is_sample = evaluate.sample and self._plan.compares_on_samples and not evaluate.test
                 self._request = _Request(evaluate.model.digest, evaluate.test, is_sample)
+                self._test.thresholds = dict(evaluate.thresholds)
             case "wait":
                 self._round = 0
 
@@ -167,9 +174,12 @@ class Outgoing:
         return self._cohorts.patients(self._token, split)
 
     def _patient_counts(self, received: pb.Hello) -> CountsBySplit:
-        counts = self._cohorts.counts.release(read_counts(received.patients, self._plan), self._token, self._plan)
+        self._test.given_patients = read_counts(received.patients, self._plan)
+        counts = self._cohorts.counts.release(self._test.given_patients, self._token, self._plan)
         if self._hides_training_cases():
             counts.pop(Split.TRAINING, None)
+        if self._allowance.sums_test(self._plan):
+            self._test.clear_patients = counts.pop(Split.TEST, None)
         return counts
 
     def _states_no_findings(self, received: pb.Hello) -> bool:
@@ -225,7 +235,7 @@ class Outgoing:
             return None
         self._request = None  # each request is answered once
 
-        spent = {}
+        spent: dict[str, JsonValue] = {}
         if cases is not None:
             model = pb.ModelRef(round=evaluation.round, digest=evaluation.model_digest)
             await self._noisy.add(evaluation, cases, self._token, self._plan, model, patients)
@@ -234,23 +244,36 @@ class Outgoing:
         elif evaluation.test and self._allowance.subgroups:
             await self._add_exact_subgroups(evaluation, received.summaries.cases, min_count)
         if evaluation.test:
-            self._cohorts.hide_departures(received, evaluation, self._token, split)
-        else:
-            self._cohorts.protect_validation(
-                received, evaluation, self._token, self._plan, evaluation.model_digest, is_sample=evaluation.sample
-            )
-            self._cohorts.revisions.mark(evaluation, self._token.job.uid, has_noise=self._allowance.noise is not None)
+            if await self._test.hold(received, evaluation):
+                return None
+            test, facts = self._test.release(received, evaluation)
+            return await self._audited(test, **facts, **spent)
+        self._cohorts.protect_validation(
+            received, evaluation, self._token, self._plan, evaluation.model_digest, is_sample=evaluation.sample
+        )
+        self._cohorts.revisions.mark(evaluation, self._token.job.uid, has_noise=self._allowance.noise is not None)
+        return await self._audited(evaluation, **spent)
 
+    async def answer_for_test(self, step: pb.SumStep) -> pb.SiteMessage:
+        """Return the answer to a step of the sum of the tests, once the trainer has sent its test."""
+        if step.step in (pb.SumStep.READY, pb.SumStep.KEYS, pb.SumStep.RELEASE):
+            held = await self._test.held()
+            if step.step == pb.SumStep.RELEASE:
+                test, facts = self._test.release(held.received, held.clear)
+                return await self._audited(test, **facts)
+        return pb.SiteMessage(sum=await self._test.summed.answer(step))
+
+    async def _audited(self, evaluation: pb.Evaluation, **facts: JsonValue) -> pb.SiteMessage:
         await self._audit.write(
             "evaluation",
             self._token,
             round=evaluation.round,
             model=evaluation.model_digest.hex(),
-            split=split,
+            split=Split.TEST if evaluation.test else Split.VALIDATION,
             seconds=evaluation.evaluate_seconds,
             metrics=evaluations.metric_facts(evaluation.metrics),
             **evaluations.summary_facts(evaluation, self._plan),
-            **spent,
+            **facts,
             **({"sample": True} if evaluation.sample else {}),
         )
         self._metrics.evaluations.inc()

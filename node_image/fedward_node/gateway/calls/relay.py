@@ -24,6 +24,7 @@ from fedward_node.gateway.budgets.ledger import Ledger
 from fedward_node.gateway.budgets.reservations import reserve_budget
 from fedward_node.gateway.calls.masked_rounds import MaskedRounds
 from fedward_node.gateway.calls.outgoing import Outgoing
+from fedward_node.gateway.calls.summed_test import SummedTest
 from fedward_node.gateway.limits import egress
 from fedward_node.gateway.limits.bandwidth import Limiter, window_options
 from fedward_node.gateway.limits.quota import Quota
@@ -32,6 +33,7 @@ from fedward_node.gateway.migrations import adopt_expiries
 from fedward_node.gateway.scores import evaluations
 from fedward_node.gateway.scores.noisy_scores import NoisyReleases
 from fedward_node.gateway.scores.subgroups import ExactSubgroups
+from fedward_node.gateway.scores.ways import Ways
 from fedward_node.gateway.storage.cohorts import Cohorts
 from fedward_protocol import job_token, rpc
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -126,6 +128,7 @@ class Plans:
         self.state = state
         self.splits = evaluations.Splits(state)
         self.subgroups = ExactSubgroups(state)
+        self.ways = Ways(state)
         self.quota = Quota(state)
         adopt_expiries(self._folder)
 
@@ -348,6 +351,7 @@ class Session:
                 self._noisy,
                 self._plans.subgroups,
                 self._plans.quota,
+                SummedTest(self._token, plan, self._plans.ways, self._audit, self._masking.certificate),
             )
             hello = await outgoing.hello(received)
             self._is_preparing = hello.is_preparing
@@ -365,7 +369,7 @@ class Session:
             call = stub.Attend()
             up = asyncio.create_task(self._relay_up(hello, outgoing, context, call))
             down = asyncio.create_task(self._relay_down(plan, outgoing, call, context))
-            summing = asyncio.create_task(self._answer_steps(plan, call))
+            summing = asyncio.create_task(self._answer_steps(plan, outgoing, call))
             try:
                 done, _ = await asyncio.wait({up, down, summing}, return_when=asyncio.FIRST_COMPLETED)
                 for task in done - {down}:
@@ -471,19 +475,24 @@ class Session:
                     return
         await context.write(message)
 
-    async def _answer_steps(self, plan: Plan, call: AttendCall) -> None:
+    async def _answer_steps(self, plan: Plan, outgoing: Outgoing, call: AttendCall) -> None:
         """Answer the hub's steps of secure aggregation. An answer can take until the training ends, or be overtaken."""
         step = await self._steps.get()
         # If the hub has ended the call, the other direction raises the reason.
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
             while True:
-                answering = asyncio.create_task(self._masking.answer(self._token, plan, step))
+                answering = asyncio.create_task(self._answer(step, plan, outgoing))
                 following = asyncio.create_task(self._steps.get())
                 try:
                     await asyncio.wait({answering, following}, return_when=asyncio.FIRST_COMPLETED)
                     if answering.done():
-                        await self._send(pb.SiteMessage(sum=answering.result()), call)
+                        await self._send(answering.result(), call)
                     step = await following
                 finally:
                     answering.cancel()
                     following.cancel()
+
+    async def _answer(self, step: pb.SumStep, plan: Plan, outgoing: Outgoing) -> pb.SiteMessage:
+        if step.HasField("test"):
+            return await outgoing.answer_for_test(step)
+        return pb.SiteMessage(sum=await self._masking.answer(self._token, plan, step))

@@ -100,12 +100,16 @@ RULES: Mapping[str, Rule | Audited] = {
     "Evaluation.summaries": _audited("evaluation", *_SUMMARIES, "subgroups", "rounded", "unsuitable_scans"),
     "Evaluation.test": _audited("evaluation", "split"),
     "Evaluation.sample": Rule.CHOSEN,
+    "Evaluation.is_summed": _audited("evaluation", "is_summed"),
+    "Evaluation.main_scores": _audited("evaluation", "main_scores"),
+    "Evaluation.patients": _audited("evaluation", "patients"),
     "Refusal.reason": _audited("failure", "reason"),
     "Refusal.message": Rule.CHOSEN,
     "Refusal.crash": _audited("failure", "crash"),
     "SumPost.id": Rule.CHOSEN,
     "SumPost.step": Rule.CHOSEN,
-    "SumPost.data": Rule.CHOSEN,  # but for the masked weights, which the event `weight` records
+    # But for what it has under masks, which the events `weight`, `test_ready` and `test_sum` record.
+    "SumPost.data": Rule.CHOSEN,
     "SumPost.is_out": Rule.CHOSEN,
     "Readiness.length": _audited("ready", "rounded_norm"),
     "Readiness.exceeds_model": _audited("ready", "exceeds_model"),
@@ -210,6 +214,16 @@ class Allowance:
             # The noise protects the number of patients too.
             return False
         return self.has_test and self.min_cases > 1
+
+    def has_whole_test(self, plan: Plan) -> bool:
+        """Return whether nothing but `minCases` limits the scores of a built-in task's test."""
+        has_all_metrics = self.has_moments and self.most_metrics == plan.evaluation.most_metrics
+        classes = scored_classes(plan.data.targets or ()) or sized_regions(plan)
+        return self.has_test and self.has_exact_scores and has_all_metrics and len(classes) <= self.most_classes
+
+    def sums_test(self, plan: Plan) -> bool:
+        """Return whether the site adds its test to those of the other training sites, if it has `minCases` patients."""
+        return plan.sums_tests and self.has_updates and self.has_whole_test(plan)
 
     def has_mistakes(self, *, is_test: bool) -> bool:
         """Return whether cells of a classifier's confusion matrix may leave with exact histograms.

@@ -53,6 +53,9 @@ class ReleasedCounts:
         """Return what may leave of a trainer's counts. A job sends the same counts again, or none."""
         allowance = Allowance.of_token(token, plan)
         counts = _protected(given, allowance, plan)
+        if allowance.sums_test(plan) and Split.VALIDATION in counts:
+            # A class that the validation's counts lack must not show that the test has a few such patients.
+            counts[Split.VALIDATION] = _protected(_with_test_in_training(given), allowance, plan)[Split.VALIDATION]
         if not counts:
             return {}
         patients = sum(each.patients for each in given.values())
@@ -105,6 +108,14 @@ def _protected(given: CountsBySplit, allowance: Allowance, plan: Plan) -> Counts
         split: PatientCounts(patients=each.patients, by_row={row: each.by_row[row] for row in sorted(kept[split])})
         for split, each in large.items()
     }
+
+
+def _with_test_in_training(given: CountsBySplit) -> CountsBySplit:
+    others = [counts for split, counts in given.items() if split is not Split.VALIDATION]
+    rows = given[Split.VALIDATION].by_row
+    by_row = {row: sum(counts.by_row.get(row, 0) for counts in others) for row in rows}
+    training = PatientCounts(patients=sum(counts.patients for counts in others), by_row=by_row)
+    return {Split.TRAINING: training, Split.VALIDATION: given[Split.VALIDATION]}
 
 
 def _count_healthy(counts: PatientCounts, plan: Plan) -> int:

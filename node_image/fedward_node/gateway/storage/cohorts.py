@@ -112,6 +112,14 @@ class Cohorts:
         """Return a text that changes when a case of this split leaves or is corrected."""
         return self._size(token, split).digest
 
+    def shares_test_patients(self, token: JobToken, other_job: str) -> bool:
+        """Return whether a job tests any patient whom the job with the uid `other_job` has tested."""
+        own, others = (
+            {member.patient for member in self._store.cohort(job).members if member.split == Split.TEST}
+            for job in (token.job.uid, other_job)
+        )
+        return not own.isdisjoint(others)
+
     def is_too_small(self, token: JobToken, split: Split) -> bool:
         """Return whether a job has a cohort in which this split has fewer than `minCases` patients, or none."""
         size = self._size(token, split)

@@ -11,10 +11,17 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from fedward_protocol.scores.estimates.histograms import LAST_BIN, SATURATED_BINS, Histogram, logit_at
+from fedward_protocol.scores.estimates.histograms import (
+    LAST_BIN,
+    SATURATED_BINS,
+    Group,
+    Histogram,
+    RangedGroup,
+    logit_at,
+)
 from fedward_protocol.scores.estimates.intervals import Estimate, Z
 from fedward_protocol.scores.estimates.predictions import Floats
-from fedward_protocol.scores.estimates.roc import SpreadCells, effective_cases, pooled_auc, spread
+from fedward_protocol.scores.estimates.roc import SpreadCells, crowding, effective_cases, pooled_auc, spread
 
 _MIN_CASES = 10
 """The fewest positive cases, and the fewest negative ones, from which calibration is estimated."""
@@ -58,9 +65,7 @@ def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Co
     design_effect = sum(group.cases for group in everyone) / effective_cases(everyone)
     value = float(regression.coefficients[-1])
     radius = Z * math.sqrt(regression.covariance[-1, -1] * design_effect)
-    shifts = (
-        regression.largest_shift(SpreadCells(each.cells), label) for label, side in groups.items() for each in side
-    )
+    shifts = (regression.largest_shift(each, label) for label, side in groups.items() for each in side)
     return Coefficient(Estimate(value, value - radius, value + radius), sum(shifts))
 
 
@@ -92,12 +97,14 @@ class _Regression:
             self.coefficients += step * min(1.0, _MAX_STEP_LENGTH / length)
         return False
 
-    def largest_shift(self, cells: SpreadCells, label: int) -> float:
+    def largest_shift(self, group: Group, label: int) -> float:
         """Estimate, to first order, how much the exact scores in a histogram's cells could change the last coefficient.
 
         The fit assumes that each cell's cases are spread evenly. This is compared with three extreme distributions that
         have the same mean and variance: one case far above the rest, one case far below the rest, and two equal halves.
+        In a total's range the mean is unknown too, so it moves by chance, and further if the range is crowded.
         """
+        cells = SpreadCells(group.cells)
 
         def influence(bins: Floats) -> Floats:
             inputs, fitted = self._predict(np.clip(bins, -LAST_BIN, LAST_BIN))
@@ -110,6 +117,10 @@ class _Regression:
             return (apart + others * together) / (1 + others)
 
         deviations = np.sqrt(cells.variances)
+        if isinstance(group, RangedGroup):
+            moves = np.abs(influence(cells.means + deviations) - influence(cells.means - deviations)) / 2
+            by_chance = Z * math.sqrt(cells.cases @ moves**2)
+            return by_chance + float(cells.cases @ (moves * crowding(cells.cases / max(group.cases, 1))))
         others = np.clip(cells.cases - 1, 1, _MAX_OTHERS)
         extremes = [lopsided(deviations, others), lopsided(-deviations, others), lopsided(deviations, np.ones(1))]
         assumed = cells.mean_by_cell(influence((cells.bins - LAST_BIN).astype(np.float64)))

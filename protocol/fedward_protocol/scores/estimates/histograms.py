@@ -25,12 +25,12 @@ MOST_MISTAKES = 4096
 LAST_BIN = 7500
 """Bins are numbered from -LAST_BIN to LAST_BIN; a probability of 0.5 is in bin 0."""
 
-_BINS_PER_UNIT = 1024
+BINS_PER_UNIT = 1024
 _LOGITS = (-750, 38)  # just beyond those of the doubles next to 0 and 1
 _MAX_GROUP_CELLS = 512
 _MAX_CASES = 2**32
 
-SATURATED_BINS = tuple(round(math.asinh(logit) * _BINS_PER_UNIT) for logit in _LOGITS)
+SATURATED_BINS = tuple(round(math.asinh(logit) * BINS_PER_UNIT) for logit in _LOGITS)
 """The bins of the probabilities 0 and 1, whose cases are truly tied."""
 
 
@@ -46,6 +46,13 @@ class Cell:
     patients: int = 0
     sum: int = 0
     squares: int = 0
+
+    @classmethod
+    def spread(cls, cases: int, start: int, width: int, patients: int = 0) -> Cell:
+        """Return a cell with the sums of an even spread over an odd number of bins, which show only that range."""
+        centre = start + width // 2
+        variance = (width**2 - 1) // 12
+        return cls(cases, patients, cases * centre, cases * (centre**2 + variance))
 
     def __add__(self, other: Cell) -> Cell:
         return Cell(
@@ -94,6 +101,15 @@ class Group:
         allowed = 1 <= self.design_effect <= self.cases if self.cells else self.design_effect in (0, 1)
         if not allowed:
             raise ValueError("a histogram has an impossible design effect")
+
+
+@dataclass(frozen=True, slots=True)
+class RangedGroup(Group):
+    """A group of several sites' total. Its cells are fixed ranges, in which the cases can lie anywhere."""
+
+    @classmethod
+    def of(cls, group: Group) -> RangedGroup:
+        return cls(group.cells, group.correct, group.design_effect)
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,14 +192,14 @@ def probability_at(bins: Floats) -> Floats:
 
 def logit_at(bins: Floats) -> Floats:
     """Convert bin numbers of a score histogram into the logits that they stand for."""
-    return np.asarray(np.sinh(bins / _BINS_PER_UNIT))
+    return np.asarray(np.sinh(bins / BINS_PER_UNIT))
 
 
 def position_of(scores: Floats) -> Floats:
     """Map probabilities to unrounded bin numbers, evenly spaced in asinh(logit) to resolve values near 0 and 1."""
     with np.errstate(divide="ignore"):
         logits = np.log(scores) - np.log1p(-scores)
-    return np.asarray(np.arcsinh(np.clip(logits, *_LOGITS)) * _BINS_PER_UNIT)
+    return np.asarray(np.arcsinh(np.clip(logits, *_LOGITS)) * BINS_PER_UNIT)
 
 
 def _bins(scores: Floats) -> NDArray[np.int64]:

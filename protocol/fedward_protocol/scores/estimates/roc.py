@@ -3,6 +3,8 @@
 The AUC is the share of pairs of a positive and a negative case in which the positive scores higher. Pairs within a site
 are known exactly. Pairs across sites are estimated from the histograms' cells. A cell merges neighbouring bins, and its
 cases are assumed to be spread evenly over a range that has their mean and variance.
+
+The total of a summed test counts as one site. It has no exact pairs, so a pair within one of its ranges counts half.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from statistics import fmean
 from typing import TypeVar
 
 import numpy as np
-from numpy.typing import ArrayLike
+from numpy.typing import ArrayLike, NDArray
 
 from fedward_protocol.scores.estimates.histograms import (
     LAST_BIN,
@@ -22,6 +24,7 @@ from fedward_protocol.scores.estimates.histograms import (
     Cell,
     Group,
     Histogram,
+    RangedGroup,
     probability_at,
 )
 from fedward_protocol.scores.estimates.intervals import Estimate, Z, wilson_interval
@@ -30,6 +33,8 @@ from fedward_protocol.scores.estimates.predictions import Floats, Predictions, b
 
 _BINS = 2 * LAST_BIN + 1
 _CURVE_POINTS = 200
+_CROWDED = 0.5
+"""The share of a group's cases from which nothing is known about the order of a range's pairs."""
 
 _Values = TypeVar("_Values", float, Floats)
 
@@ -62,7 +67,8 @@ def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
     """Return one class's AUC over all sites with its 95% CI; None without both positive and negative cases.
 
     The interval covers both DeLong's (on the logit scale, widened for binning) and Newcombe's. DeLong's alone is too
-    short where few pairs are in the wrong order, and has no width where none is.
+    short where few pairs are in the wrong order, and has no width where none is. Both limits then move outwards by the
+    possible bias of a total's ranges.
     """
     if not _has_both_labels(sites):
         return None
@@ -77,12 +83,16 @@ def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
         factor = math.exp(-Z * error / (auc * (1 - auc)))
         low = min(low, auc * factor / (auc * factor + 1 - auc))
         high = max(high, auc / (auc + (1 - auc) * factor))
-    return Estimate(auc, low, high)
+    bias = merged.range_bias()
+    return Estimate(auc, max(0.0, low - bias), min(1.0, high + bias))
 
 
 def binning_error(sites: Sequence[Histogram]) -> float:
     """Return a 95 % bound on how far the AUC from the sites' histograms lies from the AUC of the exact scores."""
-    return Z * math.sqrt(_MergedHistograms(sites).binning_variance()) if _has_both_labels(sites) else 0.0
+    if not _has_both_labels(sites):
+        return 0.0
+    merged = _MergedHistograms(sites)
+    return Z * math.sqrt(merged.binning_variance()) + merged.range_bias()
 
 
 def share_correct(groups: Sequence[Group]) -> Estimate | None:
@@ -111,7 +121,30 @@ def roc_curve(sites: Sequence[Histogram]) -> list[Point]:
     length = found + mistaken
     ends = np.searchsorted(length, np.linspace(0, 2, _CURVE_POINTS))
     starts = np.searchsorted(length, length[np.maximum(ends - 1, 0)])  # keeps the corner before a long step
-    return [Point(float(thresholds[i]), float(found[i]), float(1 - mistaken[i])) for i in np.union1d(starts, ends)]
+    shown = np.union1d(starts, ends)
+    if len(edges := range_edges(sites)):
+        shown = _BINS - edges[::-1]  # a point inside a range would be a guess
+    return [Point(float(thresholds[i]), float(found[i]), float(1 - mistaken[i])) for i in shown]
+
+
+def range_edges(sites: Sequence[Histogram]) -> NDArray[np.intp]:
+    """Return the indices of the bins at which a total's ranges begin, and the end of the last one.
+
+    The result is empty unless all cases are in the total.
+    """
+    groups = [group for site in sites for group in (site.positive, site.negative) if group.cells]
+    if not groups or not all(isinstance(group, RangedGroup) for group in groups):
+        return np.array([], np.intp)
+    cells = SpreadCells([cell for group in groups for cell in group.cells])
+    return np.append(np.unique(cells.starts), np.max(cells.starts + cells.widths))
+
+
+def crowding(shares: Floats) -> Floats:
+    """Return how unevenly a range's cases may lie in it, from 0 to 1, given their share of all cases.
+
+    A range with a small share is narrow against the scores' spread, so the density hardly changes within it.
+    """
+    return np.minimum(1.0, shares / _CROWDED)
 
 
 def auc_difference(
@@ -210,6 +243,7 @@ class _Side:
 
     def __init__(self, groups: Sequence[Group]) -> None:
         self.cells = [SpreadCells(group.cells) for group in groups]
+        self.are_ranged = [isinstance(group, RangedGroup) for group in groups]
         self.sites = [cells.counts() for cells in self.cells]
         self.total: Floats = np.sum(self.sites, axis=0)
         self.cases = sum(group.cases for group in groups)
@@ -248,13 +282,31 @@ class _MergedHistograms:
 
     def binning_variance(self) -> float:
         """Return the variance that the pooled AUC has because histograms hide the exact order of cases across sites."""
-        if len(self.sites) == 1:
-            return 0.0
         variance = 0.0
         for own, other in self.directions:
-            for cells, same_site in zip(own.cells, other.sites, strict=True):
-                variance += _order_variance(cells, other.total - same_site)
+            for cells, is_ranged, same_site in zip(own.cells, own.are_ranged, other.sites, strict=True):
+                if is_ranged:
+                    ranks = cells.centred(_below(other.total)[cells.bins])
+                    variance += float(cells.cases @ cells.mean_by_cell(ranks**2))
+                elif len(self.sites) > 1:
+                    variance += _order_variance(cells, other.total - same_site)
         return max(0.0, variance) / self.pairs**2
+
+    def range_bias(self) -> float:
+        """Return by how much the AUC may be biased, because a model also orders the pairs within a total's ranges.
+
+        That matters where the scores hardly spread. If all cases lie in one range, the AUC is unknown.
+        """
+        widths: dict[int, int] = {}
+        for side in (self.positive, self.negative):
+            for cells, is_ranged in zip(side.cells, side.are_ranged, strict=True):
+                if is_ranged:
+                    widths |= zip(cells.starts.tolist(), cells.widths.tolist(), strict=True)
+        # A range of one bin has the scans without a mark, which are truly tied.
+        ranges = [slice(start, start + width) for start, width in widths.items() if width > 1]
+        positive = np.array([self.positive.total[bins].sum() for bins in ranges]) / self.positive.cases
+        negative = np.array([self.negative.total[bins].sum() for bins in ranges]) / self.negative.cases
+        return float(positive * negative / 2 @ crowding(np.maximum(positive, negative)))
 
 
 def _order_variance(cells: SpreadCells, others: Floats) -> float:

@@ -10,6 +10,9 @@ from fedward_protocol.scores.estimates.means import Moments
 DIGITS = 3
 """The decimal places with which reports and papers state a score."""
 
+MAIN_DIGITS = 2
+"""The decimal places of a site's own scores beside the secure sum of the tests."""
+
 _SKEWNESS_DIGITS = 1
 _MAX_MAGNITUDE = 2**40
 

@@ -8,10 +8,17 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import ArrayLike
 
-from fedward_protocol.scores.estimates.histograms import LAST_BIN, Group, Histogram, position_of, probability_at
+from fedward_protocol.scores.estimates.histograms import (
+    LAST_BIN,
+    Group,
+    Histogram,
+    RangedGroup,
+    position_of,
+    probability_at,
+)
 from fedward_protocol.scores.estimates.intervals import wilson_interval
 from fedward_protocol.scores.estimates.predictions import Floats
-from fedward_protocol.scores.estimates.roc import effective_cases, per_class, spread
+from fedward_protocol.scores.estimates.roc import SpreadCells, effective_cases, per_class, range_edges, spread
 
 _CALIBRATION_GROUPS = 10
 _MIN_CASES = 10
@@ -127,9 +134,11 @@ def _range_from(groups: Sequence[Group], positions: Floats) -> tuple[Floats, Flo
     """Return lower and upper bounds of the number of cases whose score is at or above each of `positions`.
 
     The positions are unrounded bin numbers. Of merged bins, only the mean and the variance v of the cases are known. By
-    Cantelli's inequality, at most the share v / (v + d²) of these cases lies d or more above that mean.
+    Cantelli's inequality, at most the share v / (v + d²) of these cases lies d or more above that mean. The cases of
+    a total's range can all lie at either of its ends.
     """
-    cells = [cell for group in groups for cell in group.cells]
+    cells = [cell for group in groups if not isinstance(group, RangedGroup) for cell in group.cells]
+    ranged = SpreadCells([cell for group in groups if isinstance(group, RangedGroup) for cell in group.cells])
     cases = np.array([cell.cases for cell in cells], np.float64)
     means = np.array([cell.sum / cell.cases for cell in cells])
     variances = np.array([(cell.cases * cell.squares - cell.sum**2) / cell.cases**2 for cell in cells])
@@ -140,7 +149,10 @@ def _range_from(groups: Sequence[Group], positions: Floats) -> tuple[Floats, Flo
 
     # A chosen threshold is the edge of a bin, except for rounding. Any other lies in a bin whose order is unknown.
     edges = positions.round(6)[:, None]
-    return cases.sum() - beyond(means - np.ceil(edges - 0.5)), beyond(np.floor(edges + 0.5) - means)
+    starts = ranged.starts - LAST_BIN - 0.5
+    least = cases.sum() - beyond(means - np.ceil(edges - 0.5)) + (starts >= edges) @ ranged.cases
+    most = beyond(np.floor(edges + 0.5) - means) + (starts + ranged.widths > edges) @ ranged.cases
+    return least, most
 
 
 def calibration_curve(sites: Sequence[Histogram]) -> list[CalibrationPoint]:
@@ -151,7 +163,12 @@ def calibration_curve(sites: Sequence[Histogram]) -> list[CalibrationPoint]:
     groups = min(_CALIBRATION_GROUPS, total // _MIN_CASES)
     if groups < 2:
         return []
-    group_of_bin = np.minimum((np.cumsum(cases) - cases / 2) * groups / total, groups - 1).astype(np.intp)
+    # A total's ranges stay whole, so that their counts are exact.
+    unit_of_bin = np.arange(len(cases))
+    if len(range_starts := range_edges(sites)[:-1]):
+        unit_of_bin = np.searchsorted(range_starts[1:], unit_of_bin, "right")
+    units = np.bincount(unit_of_bin, cases)
+    group_of_bin = np.minimum((np.cumsum(units) - units / 2) * groups / total, groups - 1).astype(np.intp)[unit_of_bin]
     counts, predicted, observed = (
         np.bincount(group_of_bin, each) for each in (cases, cases * _probabilities(), positives)
     )
@@ -160,7 +177,7 @@ def calibration_curve(sites: Sequence[Histogram]) -> list[CalibrationPoint]:
     (least_positive, most_positive), (least_negative, most_negative) = (_range_between(side, edges) for side in sides)
     independent_share = effective_cases([*sides[0], *sides[1]]) / total
     points = []
-    for group in np.flatnonzero(counts >= 1):
+    for group in np.flatnonzero(counts.round(6) >= 1):
         share = min(1.0, float(observed[group] / counts[group]))
         interval = wilson_interval(share, float(counts[group]) * independent_share)
         lowest = least_positive[group] / max(1, least_positive[group] + most_negative[group])

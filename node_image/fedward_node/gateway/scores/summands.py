@@ -1,0 +1,118 @@
+"""Decide what a site adds to the secure sum of the tests.
+
+A total hides a site's small cells only among those of other sites. So before they mask, the members read a few totals
+aside, which the hub does not get. From these they all draw the same conclusions:
+
+- A target or region that fewer than three members label is added only as far as it could leave in the clear.
+- The gains over training alone are added by all members or by none.
+- Subgroups are added only as far as they could leave in the clear. The total minus the subgroups is then the whole test
+  of each member that has a small class. If those are one or two, three members add no subgroups, and so hide them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.scores.single_cases import Cases
+from fedward_protocol.datasets.patient_counts import CountsBySplit, PatientCounts
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
+from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.scores.summed_test import WHOLE_TEST, WORD, Figure, Kind, SumLayout, Summand
+from fedward_protocol.secure_sum.masks import Words
+from fedward_protocol.splits import Split
+from fedward_protocol.wire import federation_pb2 as pb
+
+_LABELS = "labels"
+_HAS_SMALL_GROUP = "has a small group in"
+_HAS_GAINS = ("has", "gains")
+
+
+class Contribution:
+    """A site's test, from which its summand follows once the other members are known.
+
+    Args:
+        received: The summaries of the trainer's test.
+        clear: Those that could leave without the sum.
+        patients: The trainer's numbers of patients.
+
+    Attributes:
+        marks: What the site states to the other members under masks, each as true or false.
+        digest: Is equal if the site would add the same numbers again.
+    """
+
+    def __init__(
+        self, received: pb.Summaries, clear: pb.Summaries, patients: CountsBySplit, allowance: Allowance, plan: Plan
+    ) -> None:
+        self.layout = SumLayout(plan)
+        given = Summaries.read(received)
+        small_gains = Summaries.read(pb.Summaries(gains=received.small_gains))
+        small_gains.check(given.moments)
+        given = replace(given, gains={**given.gains, **small_gains.gains}, subgroups=())
+        self._whole = self.layout.numbers_of(given, _countable(patients, allowance))
+        self._clear = self.layout.numbers_of(Summaries.read(clear), {})
+        occupied = Cases(received.cases).subgroups(allowance.subgroups)
+        self._empty_subgroups = {(group.column, group.value) for group in occupied if not group.members.any()}
+
+        scores = [figure for figure in self._whole if figure.kind is not Kind.PATIENTS]
+        divided = {(figure.scope, figure.name) for figure in self.layout.figures if figure.kind is Kind.SUBGROUPS}
+        totals = [figure for figure in scores if figure.kind in (Kind.MOMENTS, Kind.HISTOGRAMS)]
+        withheld = [figure for figure in totals if (figure.scope, figure.name) in divided and figure not in self._clear]
+        self.marks = {_HAS_GAINS: allowance.has_gains and any(figure.is_gain for figure in scores)}
+        for scope in sorted({figure.scope for figure in self.layout.figures}):
+            self.marks[_LABELS, scope] = scope == WHOLE_TEST or any(figure.scope == scope for figure in scores)
+            self.marks[_HAS_SMALL_GROUP, scope] = any(figure.scope == scope for figure in withheld)
+        contents = (self._whole, self._clear, sorted(self._empty_subgroups), self.marks)
+        self.digest = hashlib.sha256(repr(contents).encode()).hexdigest()
+
+    def aside(self) -> Words:
+        """Return the marks as the vector whose total only the members read."""
+        return np.array(list(self.marks.values()), WORD)
+
+    def summand(self, site: str, members: Sequence[str], aside: Words) -> Summand:
+        """Return what the site adds, given the members in the order of their names, and the total of their marks."""
+        sites_with = dict(zip(self.marks, aside.tolist(), strict=True))
+        numbers = {}
+        withheld = set()
+        for figure in self.layout.figures:
+            labelling = sites_with[_LABELS, figure.scope]
+            own = self._whole.get(figure) if labelling >= FEWEST_SUMMANDS else self._clear.get(figure)
+            is_due = figure in self._whole or (figure.kind is Kind.PATIENTS and not figure.rows)
+            if figure.is_gain and sites_with[_HAS_GAINS] < len(members):
+                # The other sites' gains count their patients, so the total would show this site's.
+                own = None
+            elif figure.kind is Kind.SUBGROUPS:
+                hiding = members[:FEWEST_SUMMANDS] if labelling == len(members) else members
+                must_hide = site in hiding and 0 < sites_with[_HAS_SMALL_GROUP, figure.scope] < FEWEST_SUMMANDS
+                own = None if must_hide else self._clear.get(figure)
+                is_due = must_hide or self._has_patients_in(figure)
+            elif figure.rows:
+                is_due = self.marks[_LABELS, figure.scope]
+            if own is not None:
+                numbers[figure] = own
+            elif is_due:
+                withheld.add(figure)
+        return Summand(numbers, frozenset(withheld))
+
+    def _has_patients_in(self, subgroup: Figure) -> bool:
+        """Return whether a subgroup's figure would lack this site. That of a small site always counts as lacking it."""
+        if self.marks[_HAS_SMALL_GROUP, subgroup.scope]:
+            return True
+        return self.marks[_LABELS, subgroup.scope] and (subgroup.column, subgroup.value) not in self._empty_subgroups
+
+
+def _countable(patients: CountsBySplit, allowance: Allowance) -> CountsBySplit:
+    """Return the numbers of patients that may enter the sum."""
+    if not allowance.counted:
+        return {}
+    counts = {Split.VALIDATION: PatientCounts(patients=0), **patients}
+    if is_small_group(counts[Split.VALIDATION].patients, allowance.min_cases):
+        # The other sites' validations have their sizes, and the datasets' statistics those of all splits together.
+        return {split: each for split, each in counts.items() if split is Split.TEST}
+    return counts
