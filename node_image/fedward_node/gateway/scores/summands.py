@@ -3,7 +3,8 @@
 A total hides a site's small cells only among those of other sites. So before they mask, the members read a few totals
 aside, which the hub does not get. From these they all draw the same conclusions:
 
-- A target or region that fewer than three members label is added only as far as it could leave in the clear.
+- A target or region that fewer than three members label is added only as far as it could leave in the clear. So are
+  the scores of all targets or regions together, which include it.
 - The gains over training alone are added by all members or by none.
 - Subgroups are added only as far as they could leave in the clear. The total minus the subgroups is then the whole test
   of each member that has a small class. If those are one or two, three members add no subgroups, and so hide them.
@@ -23,6 +24,7 @@ from fedward_protocol.datasets.patient_counts import CountsBySplit, PatientCount
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
+from fedward_protocol.scores.presence import name_of
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.scores.summed_test import WHOLE_TEST, WORD, Figure, Kind, SumLayout, Summand
 from fedward_protocol.secure_sum.masks import Words
@@ -61,9 +63,7 @@ class Contribution:
         self._empty_subgroups = {(group.column, group.value) for group in occupied if not group.members.any()}
 
         scores = [figure for figure in self._whole if figure.kind is not Kind.PATIENTS]
-        divided = {(figure.scope, figure.name) for figure in self.layout.figures if figure.kind is Kind.SUBGROUPS}
-        totals = [figure for figure in scores if figure.kind in (Kind.MOMENTS, Kind.HISTOGRAMS)]
-        withheld = [figure for figure in totals if (figure.scope, figure.name) in divided and figure not in self._clear]
+        withheld = [figure for figure in scores if _is_main(figure) and figure not in self._clear]
         self.marks = {_HAS_GAINS: allowance.has_gains and any(figure.is_gain for figure in scores)}
         for scope in sorted({figure.scope for figure in self.layout.figures}):
             self.marks[_LABELS, scope] = scope == WHOLE_TEST or any(figure.scope == scope for figure in scores)
@@ -78,22 +78,29 @@ class Contribution:
     def summand(self, site: str, members: Sequence[str], aside: Words) -> Summand:
         """Return what the site adds, given the members in the order of their names, and the total of their marks."""
         sites_with = dict(zip(self.marks, aside.tolist(), strict=True))
+        scopes = {figure.scope for figure in self.layout.figures}
+        exposed = {scope for scope in scopes if 0 < sites_with[_LABELS, scope] < FEWEST_SUMMANDS}
+        has_exposed_group = any(sites_with[_HAS_SMALL_GROUP, scope] for scope in exposed)
         numbers = {}
         withheld = set()
         for figure in self.layout.figures:
-            labelling = sites_with[_LABELS, figure.scope]
-            own = self._whole.get(figure) if labelling >= FEWEST_SUMMANDS else self._clear.get(figure)
-            is_due = figure in self._whole or (figure.kind is Kind.PATIENTS and not figure.rows)
+            own = self._whole.get(figure)
+            is_due = own is not None or (figure.kind is Kind.PATIENTS and self.marks[_LABELS, figure.scope])
+            is_size_of_split = figure.kind is Kind.PATIENTS and not figure.rows
             if figure.is_gain and sites_with[_HAS_GAINS] < len(members):
                 # The other sites' gains count their patients, so the total would show this site's.
                 own = None
+            elif figure.scope == WHOLE_TEST and has_exposed_group and not is_size_of_split:
+                # A score of all regions, minus those of the others, would describe that group.
+                own = None
+                is_due = is_due or figure.kind is Kind.SUBGROUPS
             elif figure.kind is Kind.SUBGROUPS:
-                hiding = members[:FEWEST_SUMMANDS] if labelling == len(members) else members
+                hiding = members[:FEWEST_SUMMANDS] if sites_with[_LABELS, figure.scope] == len(members) else members
                 must_hide = site in hiding and 0 < sites_with[_HAS_SMALL_GROUP, figure.scope] < FEWEST_SUMMANDS
                 own = None if must_hide else self._clear.get(figure)
                 is_due = must_hide or self._has_patients_in(figure)
-            elif figure.rows:
-                is_due = self.marks[_LABELS, figure.scope]
+            elif exposed and figure.scope in (*exposed, WHOLE_TEST) and not is_size_of_split:
+                own = self._clear.get(figure)
             if own is not None:
                 numbers[figure] = own
             elif is_due:
@@ -105,6 +112,12 @@ class Contribution:
         if self.marks[_HAS_SMALL_GROUP, subgroup.scope]:
             return True
         return self.marks[_LABELS, subgroup.scope] and (subgroup.column, subgroup.value) not in self._empty_subgroups
+
+
+def _is_main(figure: Figure) -> bool:
+    """Return whether a figure is a class's histogram or a Dice. A site withholds those only for a small group."""
+    is_dice = figure.kind is Kind.MOMENTS and figure.name == name_of("dice", figure.scope)
+    return is_dice or figure.kind is Kind.HISTOGRAMS
 
 
 def _countable(patients: CountsBySplit, allowance: Allowance) -> CountsBySplit:

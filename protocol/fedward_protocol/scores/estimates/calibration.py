@@ -25,6 +25,9 @@ from fedward_protocol.scores.estimates.roc import SpreadCells, crowding, effecti
 
 _MIN_CASES = 10
 """The fewest positive cases, and the fewest negative ones, from which calibration is estimated."""
+_ADDED_VARIANCE = 2 / 12
+"""What a range of one logit adds to a logit's variance: once by rounding it, and once by spreading it again."""
+_MAX_FLATTENING = 0.15
 _MAX_OTHERS = 1000
 _MAX_STEPS = 100
 _MAX_STEP_LENGTH = 1.0
@@ -46,6 +49,7 @@ def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Co
     """Return the calibration slope of all sites' cases together, or without `is_slope` the intercept.
 
     Return None if there are too few cases, a predicted probability is exactly 0 or 1, or the fit does not converge.
+    A total gives no slope if its ranges are too wide for the model's logits.
     """
     groups = {1: [site.positive for site in sites], 0: [site.negative for site in sites]}
     if min(sum(group.cases for group in side) for side in groups.values()) < _MIN_CASES:
@@ -57,16 +61,32 @@ def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Co
         return None
     if is_slope and (len(bins) == 1 or pooled_auc({"": site} for site in sites) in (0, 1)):
         return None
+    everyone = [*groups[1], *groups[0]]
+    flattening = _flattening(everyone) if is_slope else 0.0
+    if flattening > _MAX_FLATTENING:
+        return None
     regression = _Regression(is_slope=is_slope)
     if not regression.fit(bins, positives[occupied], negatives[occupied]):
         return None
 
-    everyone = [*groups[1], *groups[0]]
     design_effect = sum(group.cases for group in everyone) / effective_cases(everyone)
-    value = float(regression.coefficients[-1])
-    radius = Z * math.sqrt(regression.covariance[-1, -1] * design_effect)
+    value = float(regression.coefficients[-1]) / (1 - flattening)
+    radius = Z * math.sqrt(regression.covariance[-1, -1] * design_effect) / (1 - flattening)
     shifts = (regression.largest_shift(each, label) for label, side in groups.items() for each in side)
     return Coefficient(Estimate(value, value - radius, value + radius), sum(shifts))
+
+
+def _flattening(groups: Sequence[Group]) -> float:
+    """Return the share of the slope that is lost because a total's cases are spread evenly over its ranges.
+
+    That adds to the variance of the logits within the classes, and a slope is inversely proportional to it.
+    """
+    ranged = sum(group.cases for group in groups if isinstance(group, RangedGroup))
+    if not ranged:
+        return 0.0
+    logits = logit_at(np.arange(-LAST_BIN, LAST_BIN + 1, dtype=np.float64))
+    squares = sum(group.cases * np.cov(logits, aweights=spread(group), ddof=0) for group in groups if group.cells)
+    return float(ranged * _ADDED_VARIANCE / squares)
 
 
 class _Regression:

@@ -4,7 +4,7 @@ The AUC is the share of pairs of a positive and a negative case in which the pos
 are known exactly. Pairs across sites are estimated from the histograms' cells. A cell merges neighbouring bins, and its
 cases are assumed to be spread evenly over a range that has their mean and variance.
 
-The total of a summed test counts as one site. It has no exact pairs, so a pair within one of its ranges counts half.
+The total of a summed test counts as one site. It has no exact pairs, so the order within its ranges is estimated.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from statistics import fmean
+from statistics import NormalDist, fmean
 from typing import TypeVar
 
 import numpy as np
@@ -33,7 +33,7 @@ from fedward_protocol.scores.estimates.predictions import Floats, Predictions, b
 
 _BINS = 2 * LAST_BIN + 1
 _CURVE_POINTS = 200
-_CROWDED = 0.5
+_CROWDED = 0.8
 """The share of a group's cases from which nothing is known about the order of a range's pairs."""
 
 _Values = TypeVar("_Values", float, Floats)
@@ -144,7 +144,7 @@ def crowding(shares: Floats) -> Floats:
 
     A range with a small share is narrow against the scores' spread, so the density hardly changes within it.
     """
-    return np.minimum(1.0, shares / _CROWDED)
+    return np.minimum(1.0, shares / _CROWDED) ** 2
 
 
 def auc_difference(
@@ -250,6 +250,9 @@ class _Side:
         self.patients = sum(group.patients for group in groups)
         self.effective_cases = effective_cases(groups)
 
+    def shares_below(self, edges: NDArray[np.intp]) -> Floats:
+        return np.asarray(np.append(0, np.cumsum(self.total))[edges] / self.cases)
+
 
 class _MergedHistograms:
     """The positive and the negative cases of one class at all sites."""
@@ -268,7 +271,10 @@ class _MergedHistograms:
             if site.auc is not None:
                 ordered -= positive @ _below(negative)
                 ordered += site.auc * site.positive.cases * site.negative.cases
-        return min(1.0, max(0.0, float(ordered / self.pairs)))
+        auc = min(1.0, max(0.0, float(ordered / self.pairs)))
+        if any(self.positive.are_ranged):
+            auc += self._order_within_ranges(auc)
+        return auc
 
     def sampling_variance(self) -> float:
         """Return DeLong's variance of the pooled AUC, with effective sample sizes for patients with several cases."""
@@ -287,26 +293,50 @@ class _MergedHistograms:
             for cells, is_ranged, same_site in zip(own.cells, own.are_ranged, other.sites, strict=True):
                 if is_ranged:
                     ranks = cells.centred(_below(other.total)[cells.bins])
-                    variance += float(cells.cases @ cells.mean_by_cell(ranks**2))
+                    tied = np.where(cells.widths > 1, cells.sum_by_cell(other.total[cells.bins]), 0)
+                    variance += float(cells.cases @ (cells.mean_by_cell(ranks**2) + tied / 12))
                 elif len(self.sites) > 1:
                     variance += _order_variance(cells, other.total - same_site)
         return max(0.0, variance) / self.pairs**2
 
     def range_bias(self) -> float:
-        """Return by how much the AUC may be biased, because a model also orders the pairs within a total's ranges.
+        """Return by how much the AUC may still be biased, because the order within a total's ranges is estimated.
 
         That matters where the scores hardly spread. If all cases lie in one range, the AUC is unknown.
         """
+        positive, negative = (np.diff(edges).ravel() for edges in self._shares_below_ranges())
+        return float(positive * negative / 2 @ crowding(np.maximum(positive, negative)))
+
+    def _order_within_ranges(self, auc: float) -> float:
+        """Return what the pairs within a total's ranges add to an AUC that has counted them half.
+
+        A model orders them too, the more so the better it is and the wider the range is against the scores' spread.
+        Both follow from the binormal model of a ROC curve. In it, the log odds rise by their product across a range,
+        and the log odds that a pair is in order are about a third of that.
+        """
+        positive, negative = self._shares_below_ranges()
+        separation = math.sqrt(2) * _probit(np.array([auc]), self.pairs)[0]
+        latent = (_probit(positive, self.positive.cases) + _probit(negative, self.negative.cases)) / 2
+        in_order = 1 / (1 + np.exp(-separation * np.diff(latent) / 3))
+        return float(np.sum(np.diff(positive) * np.diff(negative) * (in_order - 0.5)))
+
+    def _shares_below_ranges(self) -> tuple[Floats, Floats]:
+        """Return the shares of the positive and of the negative cases below each range's two edges, (ranges, 2)."""
         widths: dict[int, int] = {}
         for side in (self.positive, self.negative):
             for cells, is_ranged in zip(side.cells, side.are_ranged, strict=True):
                 if is_ranged:
                     widths |= zip(cells.starts.tolist(), cells.widths.tolist(), strict=True)
         # A range of one bin has the scans without a mark, which are truly tied.
-        ranges = [slice(start, start + width) for start, width in widths.items() if width > 1]
-        positive = np.array([self.positive.total[bins].sum() for bins in ranges]) / self.positive.cases
-        negative = np.array([self.negative.total[bins].sum() for bins in ranges]) / self.negative.cases
-        return float(positive * negative / 2 @ crowding(np.maximum(positive, negative)))
+        ranges = [(start, start + width) for start, width in widths.items() if width > 1]
+        edges = np.array(ranges, np.intp).reshape(-1, 2)
+        return self.positive.shares_below(edges), self.negative.shares_below(edges)
+
+
+def _probit(shares: Floats, cases: int) -> Floats:
+    """Return the normal quantiles of shares of this many cases. Those of 0 and 1 move inwards by half a case."""
+    inner = (shares.ravel() * cases + 0.5) / (cases + 1)
+    return np.array([NormalDist().inv_cdf(share) for share in inner]).reshape(shares.shape)
 
 
 def _order_variance(cells: SpreadCells, others: Floats) -> float:

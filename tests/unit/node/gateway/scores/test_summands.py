@@ -1,0 +1,223 @@
+"""What the sites add to the sum of the tests, and send beside it, shows no named site's few patients."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+from scipy.special import softmax
+from sklearn.metrics import roc_auc_score
+from tests.unit.node.factories import make_plan
+from tests.unit.node.scoring import grouped, trainers_evaluation
+from tests.unit.protocol.job_tokens import job_token
+
+import fedward
+from fedward_node.gateway.limits import egress
+from fedward_node.gateway.limits.disclosure import Allowance
+from fedward_node.gateway.scores.evaluations import release
+from fedward_node.gateway.scores.main_scores import main_scores
+from fedward_node.gateway.scores.subgroups import ExactSubgroups
+from fedward_node.gateway.scores.summands import Contribution
+from fedward_protocol.datasets.patient_counts import PatientCounts
+from fedward_protocol.job_token import EvaluationLimits
+from fedward_protocol.plan import Data, Evaluation, Model, Network, Target
+from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.scores.summed_test import summaries_of
+from fedward_protocol.splits import Split
+from fedward_protocol.wire import federation_pb2 as pb
+
+CLASSES = ("benign", "malignant", "rare")
+SEX = {"sex": ("female", "male")}
+LARGE = (12, 12, 12)
+SMALL = (12, 12, 2)
+
+
+def plan_for(data, *, subgroups=None, train_alone=None):
+    changes = {
+        "model": Model(task="classification" if data.targets else None, network=Network()),
+        "data": data,
+        "evaluation": Evaluation(subgroups=subgroups, train_alone=train_alone),
+        "sends_counts_and_sizes": True,
+    }
+    return make_plan().model_copy(update=changes)
+
+
+def classifier(classes=CLASSES, **evaluation):
+    targets = (Target(name="diagnosis", classes=classes),)
+    return plan_for(Data(dataset="skin", test_fraction=0.2, targets=targets), **evaluation)
+
+
+def segmentation(**evaluation):
+    return plan_for(
+        Data(dataset="ct", test_fraction=0.2, regions={"liver": ("liver",), "cyst": ("cyst",)}), **evaluation
+    )
+
+
+def diagnosed(counts, skill=2.0):
+    """Return the scores of a site with these numbers of patients by class. Women and men alternate."""
+    labels = np.repeat(range(len(counts)), counts)
+    logits = np.random.default_rng(counts).normal(size=(len(labels), len(counts))) + skill * np.eye(len(counts))[labels]
+    cases = range(len(labels))
+    classes = CLASSES[: len(counts)]
+    scores = fedward.classification(softmax(logits, axis=1), labels, cases=cases, patients=cases, classes=classes)
+    return grouped(scores, sex=[SEX["sex"][case % 2] for case in cases])
+
+
+def outlined(cysts, patients=12):
+    """Return the scores of a site whose first patients have a cyst. With None, the site draws no cysts."""
+    liver = [0.8 + case / 101 for case in range(patients)]
+    cyst = [0.3 + case / 53 if case < (cysts or 0) else np.nan for case in range(patients)]
+    values = {"dice": np.nanmean([liver, cyst], axis=0), "dice_liver": liver, "dice_cyst": cyst}
+    single = fedward.per_case(values, cases=range(patients), patients=range(patients)).single
+    drawn = {"liver": [True] * patients, "cyst": [None if cysts is None else case < cysts for case in range(patients)]}
+    return fedward.Scores(replace(single, drawn=drawn))
+
+
+@pytest.fixture
+def site_with(tmp_path_factory):
+    def make(plan, scores, *, validation=6, limits=None, gains=None):
+        folder = tmp_path_factory.mktemp("site")
+        token = job_token(site=plan.sites[0], min_cases=5, required_filters=(), budget=None)
+        token = token.model_copy(update={"evaluation": limits or EvaluationLimits(subgroups=("sex",))})
+        allowance = Allowance.of_token(token, plan)
+        received = trainers_evaluation(SimpleNamespace(folder=folder, plan=plan), scores, test=True)
+        received.summaries.MergeFrom(gains or pb.Summaries())
+        clear = egress.evaluation(received, token.min_cases)
+        release(received, clear, token, plan)
+        ExactSubgroups(folder).add(clear, received.summaries.cases, allowance, plan)
+        tested = len(scores.single.cases)
+        sizes = {Split.TRAINING: 40, Split.VALIDATION: validation, Split.TEST: tested}
+        patients = {split: PatientCounts(patients=size) for split, size in sizes.items()}
+        return SimpleNamespace(
+            contribution=Contribution(received.summaries, clear.summaries, patients, allowance, plan),
+            main=main_scores(Summaries.read(received.summaries), tested, allowance, plan),
+        )
+
+    return make
+
+
+def total_of(sites):
+    """Add the sites' vectors as the masks would, and read the total."""
+    names = [f"site-{number}" for number in range(len(sites))]
+    layout = sites[0].contribution.layout
+    aside = sum(site.contribution.aside() for site in sites)
+    summands = [site.contribution.summand(name, names, aside) for name, site in zip(names, sites, strict=True)]
+    return layout.decode(sum(map(layout.encode, summands)), {})
+
+
+def rare_by_sex(total):
+    return [each.positive.patients for each in total.summaries.subgroups if each.name == "rare"]
+
+
+def partial_subgroups(total):
+    return {(each.value, each.sites) for each in total.withheld if each.kind == "subgroups"}
+
+
+def test_subgroups_are_whole_if_no_site_has_a_small_class(site_with):
+    plan = classifier(subgroups=SEX)
+    scores = diagnosed(LARGE)
+    total = total_of([site_with(plan, scores) for _ in range(3)])
+
+    assert rare_by_sex(total) == [18, 18]
+    assert not partial_subgroups(total)
+    women = next(each for each in total.summaries.subgroups if (each.name, each.value) == ("rare", "female"))
+    probabilities = np.reshape(scores.single.probabilities, (-1, 3))[::2, 2]
+    assert women.auc == pytest.approx(roc_auc_score(np.arange(36)[::2] >= 24, probabilities))
+
+
+def test_asking_for_subgroups_costs_no_other_figure(site_with):
+    totals = [
+        total_of([site_with(classifier(subgroups=subgroups), diagnosed(counts)) for counts in (LARGE, LARGE, SMALL)])
+        for subgroups in (None, SEX)
+    ]
+    assert any(histogram.mistakes for histogram in totals[0].summaries.histograms.values())
+    assert totals[0].summaries == totals[1].summaries
+
+
+@pytest.mark.parametrize("nsites", [3, 4, 6])
+@pytest.mark.parametrize("small", [{0}, {2}, {-1}, {0, -1}, {0, 1, -1}], ids=str)
+def test_the_total_minus_the_subgroups_is_of_three_sites_at_least(site_with, nsites, small):
+    small = {position % nsites for position in small}
+    plan = classifier(subgroups=SEX)
+    total = total_of([site_with(plan, diagnosed(SMALL if site in small else LARGE)) for site in range(nsites)])
+
+    rare = summaries_of(total).histograms["rare"].positive.patients
+    assert rare == 2 * len(small) + 12 * (nsites - len(small))
+    remaining_sites = len(small) + (rare - sum(rare_by_sex(total)) - 2 * len(small)) // 12
+    assert remaining_sites >= 3
+    assert partial_subgroups(total) == {("female", remaining_sites), ("male", remaining_sites)}
+    if nsites == 6:
+        assert rare_by_sex(total)
+
+
+def test_a_site_that_does_not_list_the_column_makes_the_subgroups_partial(site_with):
+    plan = classifier(subgroups=SEX)
+    sites = [site_with(plan, diagnosed(LARGE)) for _ in range(2)]
+    total = total_of([*sites, site_with(plan, diagnosed(LARGE), limits=EvaluationLimits())])
+    assert rare_by_sex(total) == [12, 12]
+    assert partial_subgroups(total) == {("female", 1), ("male", 1)}
+
+
+@pytest.mark.parametrize(("cysts", "patients"), [((2, 0, 0), 2), ((2, 0, None), None), ((6, 6, None), 12)], ids=str)
+def test_few_patients_are_added_only_if_three_sites_draw_their_region(site_with, cysts, patients):
+    total = total_of([site_with(segmentation(), outlined(each)) for each in cysts])
+    moments = summaries_of(total).moments
+    assert (moments["dice_cyst"].patients if "dice_cyst" in moments else None) == patients
+    assert moments["dice_liver"].patients == 36
+
+
+def test_the_vector_has_no_trace_of_a_small_region_that_only_one_site_draws(site_with):
+    sites = [site_with(segmentation(), outlined(each)) for each in (2, None, None)]
+    aside = sum(site.contribution.aside() for site in sites)
+    summand = sites[0].contribution.summand("a", "abc", aside)
+    assert {figure.scope for figure in summand.numbers if figure.kind != "patients"} == {"liver"}
+
+
+def test_gains_are_added_by_all_sites_or_by_none(site_with):
+    plan = segmentation(train_alone=True)
+    gains = pb.Summaries(
+        gains={"dice_liver": pb.Moments(patients=12, cases=12, sum=-1.5, squares=1)},
+        small_gains={"dice_cyst": pb.Moments(patients=2, cases=2, sum=0.25, squares=1)},
+    )
+    sites = [site_with(plan, outlined(2), gains=gains) for _ in range(3)]
+    assert {name: each.sum for name, each in total_of(sites).summaries.gains.items()} == {
+        "dice_liver": -4.5,
+        "dice_cyst": 0.75,
+    }
+    sites[0] = site_with(plan, outlined(2), gains=gains, limits=EvaluationLimits(train_alone=False))
+    assert not total_of(sites).summaries.gains
+
+
+@pytest.mark.parametrize(
+    ("validation", "expected"),
+    [(0, {"training": 120, "validation": 12, "test": 108}), (3, {"test": 108})],
+)
+def test_the_splits_have_totals_unless_they_would_show_a_small_validation(site_with, validation, expected):
+    total = total_of([site_with(classifier(), diagnosed(LARGE), validation=size) for size in (6, 6, validation)])
+    assert {split: counts.patients for split, counts in total.patients.items()} == expected
+
+
+def test_a_main_score_is_the_rounded_auc(site_with):
+    scores = diagnosed(SMALL)
+    probabilities = np.reshape(scores.single.probabilities, (-1, 3))
+    labels = np.repeat(range(3), SMALL)
+    expected = {CLASSES[each]: round(roc_auc_score(labels == each, probabilities[:, each]), 2) for each in (0, 1)}
+    assert {score.label: score.value for score in site_with(classifier(), scores).main} == expected
+
+
+@pytest.mark.parametrize("patients", [12, 15, 20, 31])
+def test_main_scores_leave_five_counts_of_a_class_possible(site_with, patients):
+    """A perfect model is the worst case, because its interval follows from the counts alone."""
+    plan = classifier(CLASSES[:2])
+    counts_by_message = {}
+    for ill in range(patients + 1):
+        main = site_with(plan, diagnosed((patients - ill, ill), skill=20)).main
+        counts_by_message.setdefault(str(main), []).append(ill)
+    assert min(map(len, counts_by_message.values())) >= 5
+
+
+@pytest.mark.parametrize("cysts", [1, 4])
+def test_main_scores_do_not_show_whether_a_region_has_few_patients_or_none(site_with, cysts):
+    few, none = (site_with(segmentation(), outlined(each)).main for each in (cysts, 0))
+    assert [(score.label, score.value) for score in few] == [("liver", 0.85)]
+    assert few == none
