@@ -20,7 +20,7 @@ from sklearn.metrics import recall_score, roc_auc_score
 from bench import Row
 from bench.accuracy.healthy_sites import write_slices
 from fedward_cli import api
-from fedward_protocol.scores.marked_sizes import SCAN_AUC, SCAN_SENSITIVITY, SCAN_SPECIFICITY
+from fedward_protocol.scores.marked_sizes import OF_SCANS, SCAN_AUC, SCAN_SENSITIVITY, SCAN_SPECIFICITY
 
 _TRAINING = ("du", "ht")
 _EXTERNAL = ("cs", "fg")
@@ -77,7 +77,7 @@ def _compare(run: api.Run, root: Path, min_cases: int) -> Iterator[Row]:
     scans = {"test": {site: _answers(run, root, site) for site in _TRAINING}}
     scans["external"] = {site: _answers(run, root, site) for site in _EXTERNAL}
     for score in run.result.scores:
-        if score.split == "validation" or not run.result.is_of_scans(score):
+        if score.split == "validation" or score.metric not in OF_SCANS:
             continue
         by_site = scans[score.split]
         sites = [score.site] if score.site else [site for site in by_site if site not in score.mean_without]

@@ -27,7 +27,8 @@ class CaseScores:
     each case, and from which probability, or None if it must beat the other classes. In a built-in task's test,
     `subgroups` has each case's value in the columns of `evaluation.subgroups`. The built-in segmentation sets `drawn`,
     by region: whether each case's label has it, or None if its site does not draw that region. It also sets
-    `sizes`, by region: how much of each scan is marked, as `fedward_protocol.scores.marked_sizes` measures it.
+    `sizes`, by region: how much of each scan is marked, as `fedward_protocol.scores.marked_sizes` measures it,
+    `union_sizes` for all regions together, and `predicted`, by region: whether the scored prediction has it.
     At an external site, `notes` has each case's signs that its scan does not suit the model, as code and sentence.
 
     If the built-in classifier's classes belong to patients, each case here is a patient. `scans` then has the scores
@@ -47,6 +48,8 @@ class CaseScores:
     notes: list[list[tuple[str, str]]] | None = None
     scans: CaseScores | None = None
     sizes: dict[str, list[float]] | None = None
+    union_sizes: list[float] | None = None
+    predicted: dict[str, list[bool | None]] | None = None
 
     @property
     def of_scans(self) -> CaseScores:

@@ -26,7 +26,7 @@ from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Ancestor, Plan
 from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.scores.sized_regions import sized_regions
+from fedward_protocol.scores.sized_regions import regions_with_smallest_size
 from fedward_protocol.tensors import TensorFile
 
 _WEIGHTS = "models/model.safetensors"
@@ -244,7 +244,7 @@ def _find(path: Path) -> TrainedModel:
         return _open_bundle(run.bundle)  # it has the thresholds, and the backbone of a linear head
     sizes = recover_size_range(plan, run.out)
     # The plan was fixed before validation chose the smallest sizes.
-    has_description = bool(sized_regions(plan)) and (run.bundle / DESCRIPTION).is_file()
+    has_description = bool(regions_with_smallest_size(plan)) and (run.bundle / DESCRIPTION).is_file()
     smallest = _open_bundle(run.bundle).thresholds if has_description else {}
     channel = read_grid_channel(run.bundle)
     return TrainedModel(plan, run.model, run, thresholds=smallest, grid_channel=channel, image_size_range=sizes)

@@ -54,6 +54,7 @@ from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.datasets.patient_counts import read_counts
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
@@ -118,7 +119,10 @@ def result_of(
     scores = tuple(score for scored in scored_splits for score in scored.scores())
     if regions:
         scores = with_clinical_scores_last(scores)
-    of_scans = [ScanScores(split, by_name, status.thresholds) for split, by_name in shown.items()]
+    has_patients = not any(Trait.PATIENTS_UNDECLARED in site.traits for site in sites)
+    of_scans = [
+        ScanScores(split, by_name, status.thresholds, has_patients=has_patients) for split, by_name in shown.items()
+    ]
     scores += tuple(score for scored in of_scans for score in scored.scores())
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
     validated = evaluations.get("validation", {})

@@ -32,7 +32,7 @@ def named_counts(counts: CountsBySplit, plan: Plan) -> tuple[PatientCount, ...]:
     found = []
     for split, own in counts.items():
         found.append(PatientCount(split=split, patients=own.patients))
-        for each in characteristics_of(plan):
+        for each in sorted(characteristics_of(plan), key=lambda each: not each.is_class):
             for row, value in zip(each.rows, each.values, strict=True):
                 patients = own.by_row.get(row)
                 found.append(

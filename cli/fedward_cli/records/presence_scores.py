@@ -13,7 +13,7 @@ from typing import Any
 
 from fedward_cli.records.files import LARGEST
 from fedward_cli.records.overall_figures import has_overall_figure
-from fedward_cli.records.scores import Score, Split
+from fedward_cli.records.scores import ANY_LABEL, Score, Split
 from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_protocol.scores.clinical import FALSE_LESIONS, LESION_SENSITIVITY, SENSITIVITY, VOLUME_ERROR
 from fedward_protocol.scores.estimates.means import Moments, mean_interval
@@ -22,14 +22,20 @@ from fedward_protocol.scores.presence import (
     BY_PRESENCE,
     DICE_PRESENT,
     FALSE_ALARMS,
+    FOUND_HD95,
     GAIN,
+    HEALTHY_MARKED,
+    MISSED,
+    PAIRED,
     WHERE_PRESENT,
     has_scores_by_presence,
+    is_healthy,
     name_of,
 )
 from fedward_protocol.scores.region_metrics import TOO_LARGE
 
 _MEASURE_OF = {DICE_PRESENT: "dice", FALSE_ALARMS: "dice"} | {name: measure for measure, name in WHERE_PRESENT.items()}
+_MEASURE_OF |= {FOUND_HD95: "hd95", MISSED: "hd95"}
 """For each of these scores, the mixed one that a site sends in any case."""
 
 
@@ -55,16 +61,45 @@ _Known = dict[str, _Sums]
 
 def presence_scores(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[Score]:
     """Yield the scores that the sites' sums give, for all sites together and for each one."""
+
+    def scores(by_site: Mapping[str, _Sums], metric: str, region: str, label: str) -> Iterator[Score]:
+        unknown = tuple(name for name in sites if name not in by_site)
+        if _may_leave_out(unknown, sites, name_of(_MEASURE_OF[metric], region), regions):
+            yield from _score(by_site.values(), metric, split=split, label=label, mean_without=unknown)
+        for name, sums in by_site.items():
+            yield from _score([sums], metric, split=split, site=name, label=label)
+
     for region in (ALL_REGIONS, *regions) if has_scores_by_presence(regions) else ():
-        known = {name: _known_at(site, region, regions) for name, site in sites.items()}
+        known = {name: _known_at(site, region, regions) | _distances(site, region) for name, site in sites.items()}
         for metric in _MEASURE_OF:
             by_site = {name: own[metric] for name, own in known.items() if metric in own}
-            unknown = tuple(name for name in sites if name not in by_site)
-            if _may_leave_out(unknown, sites, name_of(_MEASURE_OF[metric], region), regions):
-                yield from _score(by_site.values(), metric, split=split, label=region, mean_without=unknown)
-            for name, sums in by_site.items():
-                yield from _score([sums], metric, split=split, site=name, label=region)
+            yield from scores(by_site, metric, region, label=region)
+    if len(regions) > 1:
+        of_healthy = {name: sums for name, site in sites.items() if (sums := _of_healthy(site))}
+        yield from scores(of_healthy, FALSE_ALARMS, ALL_REGIONS, label=ANY_LABEL)
     yield from _gains(split, sites)
+
+
+def _of_healthy(site: SiteEvaluation) -> _Sums | None:
+    """Return the false positives among a site's cases without any of several regions, if they are known."""
+    sent = site.summaries.presence
+    if HEALTHY_MARKED in sent:
+        return _Sums(sent[HEALTHY_MARKED])
+    # Release 0.13 counts each case that lacks some region. That is the same if all are healthy, or none lacks one.
+    if sent and (is_healthy(sent) or FALSE_ALARMS not in sent):
+        return _Sums(sent.get(FALSE_ALARMS, Moments()))
+    return None
+
+
+def _distances(site: SiteEvaluation, region: str) -> _Known:
+    """Return the distances of the found regions with the number of missed ones, or neither."""
+    sent = site.summaries.presence
+    if missed := sent.get(name_of(MISSED, region)):
+        found = sent.get(name_of(FOUND_HD95, region), Moments())
+        return {FOUND_HD95: _Sums(found), MISSED: _Sums(missed, is_by_patient=False)}
+    if name_of(FALSE_ALARMS, region) in sent and name_of(DICE_PRESENT, region) not in sent:
+        return dict.fromkeys((FOUND_HD95, MISSED), _Sums(Moments()))  # no case has the region
+    return {}
 
 
 def sums_where_present(
@@ -99,17 +134,24 @@ def has_no_false_positive(site: SiteEvaluation, regions: Sequence[str]) -> bool:
 
 
 def _gains(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[Score]:
-    for metric in BY_PRESENCE:
-        sent = {name: site.summaries.presence.get(GAIN + metric) for name, site in sites.items()}
+    for paired in PAIRED:
+        metric, label = (FALSE_ALARMS, ANY_LABEL) if paired == HEALTHY_MARKED else (paired, ALL_REGIONS)
+        sent = {name: site.summaries.presence.get(GAIN + paired) for name, site in sites.items()}
         by_site = {name: sums for name, sums in sent.items() if sums and sums.patients and sums.squares <= LARGEST}
         lacking = tuple(name for name in sites if name not in by_site)
         # Only a site with such sums shows that it lacks a gain because none of its cases is in the score's group.
         is_whole = all(sites[name].summaries.presence or not sites[name].summaries.gains for name in lacking)
+        if paired == HEALTHY_MARKED:
+            is_whole &= all(
+                paired in sites[name].summaries.presence or not sites[name].summaries.gains for name in lacking
+            )
         groups = {"": sum(by_site.values(), Moments())} if by_site and is_whole else {}
         for site, sums in (groups | by_site).items():
             fields = {"patients": sums.patients, "cases": sums.cases, **asdict(mean_interval(sums, (-1.0, 1.0)))}
             without = () if site else tuple(name for name in lacking if not sites[name].summaries.presence)
-            yield Score(split=split, site=site, metric=metric, statistic="gain", mean_without=without, **fields)
+            yield Score(
+                split=split, site=site, metric=metric, label=label, statistic="gain", mean_without=without, **fields
+            )
 
 
 def _may_leave_out(

@@ -30,7 +30,7 @@ from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.records import Record
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of, split_name
-from fedward_protocol.scores.marked_sizes import ANY_SIZE, OF_SCANS, show_rule
+from fedward_protocol.scores.marked_sizes import ANY_SIZE, OF_PATIENTS, OF_SCANS, show_rule
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.tasks import TASKS, BuiltInTask
 
@@ -516,8 +516,8 @@ class Result(Record):
         return tuple(site.name for site in self.sites if trait in site.traits)
 
     def is_of_scans(self, score: Score) -> bool:
-        """Return whether a score is of a segmentation's answers for whole scans. A program's may have any name."""
-        return bool(self.regions) and score.metric in OF_SCANS
+        """Return whether a score is of a segmentation's answers for scans or patients. A program's has any name."""
+        return bool(self.regions) and score.metric in (*OF_SCANS, *OF_PATIENTS)
 
     def label_name(self, label: str) -> str:
         """Return the name under which a report shows the region or class `label`."""

@@ -8,7 +8,7 @@ from typing import ClassVar, Literal
 from fedward_cli.records.files import Amount, Count, Value
 from fedward_protocol.records import Record
 from fedward_protocol.scores.clinical import CLINICAL
-from fedward_protocol.scores.presence import BY_PRESENCE, WHERE_PRESENT
+from fedward_protocol.scores.presence import BY_PRESENCE, FOUND_HD95, MISSED, WHERE_PRESENT
 
 Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")
@@ -20,6 +20,9 @@ OverlapState = Literal["found", "unknown"]
 Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain", "within sites"]
 
 CALIBRATION_INTERCEPT, CALIBRATION_SLOPE = "calibration_intercept", "calibration_slope"
+
+ANY_LABEL = "any finding"
+"""The label of the scores of a segmentation's regions as one. No region's name has a space."""
 
 UNBOUNDED = 1.0
 """The `error_bound` of a proportion whose error is unknown."""
@@ -71,6 +74,8 @@ def with_clinical_scores_last(scores: Iterable[Score]) -> tuple[Score, ...]:
     """Order a segmentation's scores. Programs read them by position, so the rows of a later release come last."""
 
     def position(score: Score) -> tuple[bool, bool, bool]:
+        if score.label == ANY_LABEL or score.metric in (FOUND_HD95, MISSED):
+            return True, True, True
         is_by_presence = score.metric in BY_PRESENCE and score.statistic != "gain"
         is_later = not is_by_presence and score.metric in (*BY_PRESENCE, *WHERE_PRESENT.values())
         return is_later, is_by_presence, score.metric in CLINICAL

@@ -10,7 +10,7 @@ from typing import Any
 
 from fedward_cli.records.overall_figures import may_select_subgroups
 from fedward_cli.records.presence_scores import has_no_false_positive
-from fedward_cli.records.scores import Split, SubgroupScore
+from fedward_cli.records.scores import ANY_LABEL, Split, SubgroupScore
 from fedward_cli.records.site_evaluation import SiteEvaluation
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
@@ -19,7 +19,7 @@ from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.means import mean_interval
 from fedward_protocol.scores.estimates.noisy_sums import GROUP_ENTRIES, MEAN_ENTRIES
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums, auc_of_subgroup
-from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_ALARMS
+from fedward_protocol.scores.presence import BY_PRESENCE, DICE_PRESENT, FALSE_ALARMS, HEALTHY_MARKED
 
 _TESTS: tuple[Split, ...] = ("test", "external")
 
@@ -63,6 +63,7 @@ def subgroup_scores(
                     figures = _of_segmentation(name, by_site, drawn, absent, unmarked)
                 for fields in figures:
                     yield SubgroupScore(split=split, column=column, subgroup=group, label=label, **fields)
+            yield from _of_healthy(released.get((column, group, HEALTHY_MARKED), {}), split, column, group)
 
 
 def missing_subgroups(plan: Plan, scores: Sequence[SubgroupScore]) -> Iterator[str]:
@@ -94,6 +95,12 @@ def _of_segmentation(name: str, mixed: _BySite, drawn: _BySite, absent: _BySite,
     if not unknown.issubset(unmarked) or not any(sums.moments and sums.moments.sum for sums in absent.values()):
         yield from _of_metric(name, mixed)
     yield from _of_metric(FALSE_ALARMS, absent)
+
+
+def _of_healthy(by_site: _BySite, split: Split, column: str, group: str) -> Iterator[SubgroupScore]:
+    """Yield the false-positive rate of a subgroup's cases that have none of several regions."""
+    for fields in _of_metric(FALSE_ALARMS, by_site):
+        yield SubgroupScore(split=split, column=column, subgroup=group, label=ANY_LABEL, **fields)
 
 
 def _of_metric(name: str, by_site: _BySite) -> _Figures:

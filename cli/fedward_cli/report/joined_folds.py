@@ -122,7 +122,8 @@ class JoinedFolds:
             targets = tuple(each.model_copy(update={"threshold": None}) for each in rule.targets)
             rule = rule.model_copy(update={"targets": targets})
         combined = CombinedEvaluation("test", parts, self._result.regions, rule)
-        for score in (*combined.scores(), *ScanScores("test", parts, None).scores()):
+        answers = ScanScores("test", parts, None, has_patients=self._result.counted == "patient")
+        for score in (*combined.scores(), *answers.scores()):
             if not score.site:
                 yield score.model_copy(update={"site": site})
 

@@ -15,7 +15,7 @@ from fedward_cli.report.study import SplitSize, column_name, split_sizes
 from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_cli.runs import Run
 from fedward_node.gateway.scores.patient_counts import ReleasedCounts
-from fedward_protocol.datasets.patient_counts import FINDING, WITH_FINDING, WITHOUT_FINDING
+from fedward_protocol.datasets.patient_counts import FINDING, LABEL, WITH_FINDING, WITHOUT_FINDING
 from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.scores.clinical import FALSE_LESIONS
 from fedward_protocol.scores.marked_sizes import SCAN_SENSITIVITY
@@ -31,6 +31,11 @@ class _Row(NamedTuple):
     column: str = ""
     value: str = ""
     is_class: bool = False
+
+    @property
+    def is_label(self) -> bool:
+        """Whether a segmentation's row is that of one region."""
+        return self.is_class and self.column == LABEL
 
 
 _ALL = _Row()
@@ -80,6 +85,8 @@ def patient_tables(run: Run, board: list[SplitScores]) -> PatientTables | None:
         return None
     rows = list(dict.fromkeys(row for counts in sorted(everyone, key=len, reverse=True) for row in counts))
     rows = [row for row in rows if row.value != _OTHER or any(counts.get(row) for counts in everyone)]
+    if result.regions and not any(row.is_label for row in known):
+        rows = [row for row in rows if not row.is_label]
 
     terms = [column_name(split, result) for split in by_split]
     overall = [[_name(row, result), *(_cell(row, list(sites.values())) for sites in by_split.values())] for row in rows]
@@ -133,13 +140,7 @@ def _scored_classes(result: Result, site: str, split: str, total: int | None) ->
     """Yield the patients of each class that a site's exact scores count."""
     scores = [each for each in result.scores if (each.site, each.split) == (site, split) and not each.has_noise]
     sizes = {(each.metric, each.label): each.patients for each in scores if each.patients and each.statistic != "gain"}
-    with_finding = sizes.get((DICE_PRESENT, ""))
-    if len(result.regions) == 1:
-        with_finding = with_finding or sizes.get((SCAN_SENSITIVITY, result.regions[0]))
-    if with_finding:
-        if total is not None:
-            yield _Row(FINDING, WITHOUT_FINDING, is_class=True), total - with_finding
-        yield _Row(FINDING, WITH_FINDING, is_class=True), with_finding
+    yield from _scored_findings(sizes, result.regions, total)
     if not (rule := result.decision_rule):
         return
     names = rule.names_by_target()
@@ -150,6 +151,22 @@ def _scored_classes(result: Result, site: str, split: str, total: int | None) ->
                 yield _Row(target.name, target.classes[0], is_class=True), negative
             if positive := sizes.get(("sensitivity", label)):
                 yield _Row(target.name, name, is_class=True), positive
+
+
+def _scored_findings(
+    sizes: Mapping[tuple[str, str], int], regions: Sequence[str], total: int | None
+) -> Iterator[tuple[_Row, int]]:
+    """Yield a segmentation's patients with a finding and with each label. `sizes` are those of its scores."""
+    with_finding = sizes.get((DICE_PRESENT, ""))
+    if len(regions) == 1:
+        with_finding = with_finding or sizes.get((SCAN_SENSITIVITY, regions[0]))
+    if with_finding:
+        if total is not None:
+            yield _Row(FINDING, WITHOUT_FINDING, is_class=True), total - with_finding
+        yield _Row(FINDING, WITH_FINDING, is_class=True), with_finding
+    for region in regions if len(regions) > 1 else ():
+        if with_label := sizes.get((DICE_PRESENT, region)) or sizes.get((SCAN_SENSITIVITY, region)):
+            yield _Row(LABEL, region, is_class=True), with_label
 
 
 def _with_other_groups(counts: _Counts) -> _Counts:
@@ -181,6 +198,8 @@ def _cell(row: _Row, sites: Sequence[_Counts]) -> str:
 
 
 def _name(row: _Row, result: Result) -> str:
+    if result.regions and row.is_label:
+        return f"{LABEL}: {result.label_name(row.value)}"
     return f"{result.counted}s" if row == _ALL else f"{row.column}: {row.value}"
 
 
@@ -198,6 +217,8 @@ def _notes(
 ) -> Iterator[str]:
     if result.decision_rule and result.counted == "patient" and not result.decision_rule.classifies_patients:
         yield "A patient counts in each class that one of their scans has."
+    if result.regions and any(row.is_label for row in rows):
+        yield f"A {result.counted} counts for each label that their ground truth has."
     if undeclared := result.sites_with(Trait.PATIENTS_UNDECLARED):
         yield f"Each case counts as a patient at {listed(undeclared)}, where no patients are declared."
     everyone = [counts for sites in by_split.values() for counts in sites.values()]

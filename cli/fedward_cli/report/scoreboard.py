@@ -20,14 +20,14 @@ from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.clinical import CLINICAL, FALSE_LESIONS
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality, split_name
-from fedward_protocol.scores.presence import FALSE_ALARMS
+from fedward_protocol.scores.presence import FALSE_ALARMS, FOUND_HD95, MISSED
 from fedward_protocol.scores.region_metrics import MEASURES, auxiliary_among
 
 ALL_SITES = "all sites"
 OF_PATIENTS = "metric, averaged within each patient"
 _MORE_COLUMNS = 2
 _MAX_SITE_COLUMNS = 4
-_DISTANCES = ("hd95", "surface_dice")
+_DISTANCES = (FOUND_HD95, "hd95", "surface_dice")
 _CALIBRATION = (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE)
 
 
@@ -48,7 +48,10 @@ class SplitScores:
         self.meaning = wording.meaning(split, result)
         self.case_noun = result.case_noun
         self._result = result
-        scores = [presence.as_shown(score, result) for score in scores]
+        self.has_false_positives = any(
+            score.value for score in scores if score.metric == FALSE_ALARMS and score.statistic != "gain"
+        )
+        scores = [presence.as_shown(score, result) for score in presence.without_rates_of_the_ill(scores, result)]
         self._all = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
         self.sites = list(dict.fromkeys(site for site, _, _ in self._all if site))
         self._scores = {key: score for key, score in self._all.items() if self._is_shown(score)}
@@ -73,6 +76,8 @@ class SplitScores:
         if not self._result.regions:
             return True
         measure = unmixed(score.metric)
+        if measure == MISSED:
+            return False  # it stands beside the distance
         if measure in _DISTANCES and not score.site and wording.has_several_units(self._result):
             return False
         if measure == score.metric:
@@ -80,11 +85,7 @@ class SplitScores:
         if (score.site, measure, score.label) in self._all or self.is_healthy(score.site, score.label):
             return False
         # The penalties of false positives would make up most of a distance.
-        return measure != "hd95" or not self._has_false_positives
-
-    @cached_property
-    def _has_false_positives(self) -> bool:
-        return any(score.value for score in self._all.values() if score.metric == FALSE_ALARMS)
+        return measure != "hd95" or not self.has_false_positives
 
     def get(self, site: str, metric: str, label: str = "") -> Score | None:
         """Return a site's score, or the score of all sites together if `site` is empty; None if there is none."""
@@ -109,6 +110,8 @@ class SplitScores:
 
     def basis(self, score: Score) -> str:
         """Return a phrase on whom a score covers, and how it was combined over the sites."""
+        if missed := self._missed(score):
+            return f"{wording.basis(score)}, where found; {missed}"
         has_healthy = bool(self._result.regions) and ("", FALSE_ALARMS, score.label) in self._all
         is_exact_mean = score.metric in MEASURES and score.statistic == "mean" and score.patients
         if has_healthy and (score.metric == FALSE_ALARMS or is_exact_mean):
@@ -120,7 +123,14 @@ class SplitScores:
         if score and self._result.regions and score.metric == FALSE_ALARMS:
             rate, size = figure(score), wording.size(score)
             return rate.extended(f"{rate}, {size}", size.note, n=size.numbers.get("value"))
+        if score and (missed := self._missed(score)):
+            return figure(score).extended(f"{figure(score)}, {missed}", missed.note, **missed.numbers)
         return figure(score)
+
+    def _missed(self, score: Score) -> Figure | None:
+        """Return how many structures a distance of the found ones leaves out; None for any other score."""
+        missed = self._all.get((score.site, MISSED, score.label))
+        return presence.show_missed(missed) if missed and self._result.regions and score.metric == FOUND_HD95 else None
 
     @property
     def may_withhold(self) -> bool:

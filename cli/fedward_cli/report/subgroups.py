@@ -11,7 +11,7 @@ from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY
 from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report import wording
 from fedward_cli.report.charts import Forest, forest
-from fedward_cli.report.presence import MIXED_DICE, as_shown
+from fedward_cli.report.presence import MIXED_DICE, as_shown, without_rates_of_the_ill
 from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_protocol.scores.estimates.intervals import Estimate, independent_difference
 from fedward_protocol.scores.presence import FALSE_ALARMS
@@ -58,10 +58,9 @@ def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
     main = result.task.default_metric
     for split in SPLITS:
         rows: dict[tuple[str, str, str], _Row] = {}
-        for stored in result.subgroups:
-            if stored.split == split:
-                row = rows.setdefault((stored.column, stored.subgroup, stored.label), {})
-                row[as_shown(stored, result).metric] = stored
+        for stored in without_rates_of_the_ill([each for each in result.subgroups if each.split == split], result):
+            shown = as_shown(stored, result)
+            rows.setdefault((stored.column, stored.subgroup, shown.label), {})[shown.metric] = stored
         if not rows:
             continue
         for row in rows.values():
@@ -150,7 +149,7 @@ def _name(score: SubgroupScore) -> str:
 
 
 def _class(score: SubgroupScore, result: Result) -> str:
-    return result.label_name(score.label)
+    return result.label_name(as_shown(score, result).label)
 
 
 def _size(row: _Row, result: Result) -> str:

@@ -43,6 +43,8 @@ def unmixed(metric: str) -> str:
 
 def title_in(metric: str, result: Result) -> str:
     """Return a metric's name in a run. If neither of two classes is known to be positive, both are named alike."""
+    if unmixed(metric) == "hd95" and has_scores_by_presence(result.regions):
+        return f"penalised {title(metric)}"
     classes = result.decision_rule.unordered_classes if result.decision_rule else None
     if classes is None:
         return title(metric)
@@ -119,7 +121,7 @@ def curve_metric(metric: str, result: Result) -> str:
 def axis_title(name: str, result: Result) -> str:
     """Return the title of a plot: "HD95 of liver in mm, lower is better"."""
     metric, region = split_name(name, result.regions)
-    shown = title(curve_metric(metric, result))
+    shown = title_in(curve_metric(metric, result), result)
     text = f"{shown} of {region}" if region else shown
     text += in_unit(metric, result)
     return f"{text}, lower is better" if result.direction_of(metric) < 0 else text

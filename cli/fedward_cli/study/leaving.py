@@ -246,6 +246,8 @@ def _patient_counts(account: Account, groups: str) -> Iterator[Leaving]:
         return
     whom = "held-out patients" if allowance.is_masked else "patients"
     classes = "class" if account.plan.data.has_classes else "whether they have a finding"
+    if any(each.is_of_labels for each in allowance.counted):
+        classes += ", by label"
     columns = "".join(f', by "{each.name}"' for each in allowance.counted if not each.is_class)
     protection = f"{groups}; a count can show that all your patients have one diagnosis"
     what = f"Numbers of {whom} by split, by {classes}{columns}"

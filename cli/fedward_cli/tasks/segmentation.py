@@ -11,7 +11,7 @@ from fedward_cli.tasks.row import TaskCommands, Thresholds
 from fedward_protocol import probe
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.brats import is_brats, spelt_out
-from fedward_protocol.scores.sized_regions import sized_regions
+from fedward_protocol.scores.sized_regions import regions_with_smallest_size
 
 if TYPE_CHECKING:
     from fedward_cli.folders.run import Folder
@@ -44,7 +44,9 @@ def _describe(plan: Plan, smallest_sizes: Thresholds) -> Segmentation:
         is_brats=is_brats(region_names(plan.data)),
         dimensions=2 if len(plan.training.patch) == 2 else 3,
         surface_tolerance=plan.evaluation.surface_tolerance or 1.0,
-        smallest_sizes={name: smallest_sizes[name] for name in sized_regions(plan) if name in smallest_sizes},
+        smallest_sizes={
+            name: smallest_sizes[name] for name in regions_with_smallest_size(plan) if name in smallest_sizes
+        },
         given_sizes=tuple(plan.data.smallest_sizes or ()),
         resized_shape=plan.training.resized_shape,
     )

@@ -12,7 +12,7 @@ from pydantic import Field
 
 from fedward_protocol.kept_models import Probability
 from fedward_protocol.plan import Data, Frozen, JobIdentity, LabelValue, Model, Network, Plan, Rounds, Training
-from fedward_protocol.scores.sized_regions import sized_regions
+from fedward_protocol.scores.sized_regions import regions_with_smallest_size
 
 DESCRIPTION = "configs/fedward.json"
 
@@ -58,7 +58,7 @@ def describe(
     )
     values = tuple(label_values) if label_values else None
     data = plan.data.model_copy(update={"patient_pattern": None, "label_values": values})
-    if thresholds and sized_regions(plan):
+    if thresholds and regions_with_smallest_size(plan):
         data = data.model_copy(update={"smallest_sizes": dict(thresholds)})
         thresholds = None
     return Description(model=model, data=data, training=plan.training, thresholds=dict(thresholds or {}))

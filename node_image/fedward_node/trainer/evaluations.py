@@ -31,6 +31,7 @@ from fedward_protocol.scores.estimates.mistakes import with_mistakes
 from fedward_protocol.scores.estimates.roc import auc_difference
 from fedward_protocol.scores.marked_sizes import summarise_sizes
 from fedward_protocol.scores.presence import gains_by_presence, summarise_by_presence
+from fedward_protocol.scores.sized_regions import sized_regions
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -89,9 +90,13 @@ class Evaluations:
                 )
                 targets = self._plan.data.targets
                 histograms = with_mistakes(scores.histograms(), scores.predictions(), scores.patients, targets)
-                presence = summarise_by_presence(scores.values, scores.drawn or {}, scores.patients)
+                drawn = scores.drawn or {}
+                presence = summarise_by_presence(scores.values, drawn, scores.patients, scores.predicted)
                 smallest = self._smallest_sizes(thresholds or {})
-                sizes = summarise_sizes(scores.sizes or {}, scores.drawn or {}, scores.patients, smallest)
+                wanted = sized_regions(self._plan)
+                sizes = summarise_sizes(
+                    scores.sizes or {}, drawn, scores.patients, smallest, scores.union_sizes, wanted
+                )
                 summaries = Summaries(moments, histograms, presence=presence, marked_sizes=sizes)
                 evaluation.summaries.CopyFrom(summaries.message())
                 evaluation.summaries.MergeFrom(pb.Summaries(group_sizes=group_sizes(scores)))

@@ -10,7 +10,7 @@ import numpy as np
 from fedward.scores import CaseScores
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.described import described_cases
-from fedward_protocol.scores.presence import BY_PRESENCE, columns_by_presence
+from fedward_protocol.scores.presence import PAIRED, columns_by_presence
 from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -37,7 +37,7 @@ def _exact_cases(scores: CaseScores, plan: Plan) -> pb.SingleCases:
         is_described = described_cases(metric, scores.values[metric], scores.drawn)
         cases.described[metric].values.extend(is_described.astype(float).tolist())
     by_presence = columns_by_presence(scores.values, scores.drawn or {})
-    for metric in by_presence.keys() & BY_PRESENCE:
+    for metric in by_presence.keys() & PAIRED:
         cases.metrics[metric].values.extend(by_presence[metric])
     for name, known in scores.predictions().items():
         _, ranks = np.unique(known.scores, return_inverse=True)

@@ -20,7 +20,7 @@ from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan, secure_quorum
-from fedward_protocol.scores.sized_regions import sized_regions
+from fedward_protocol.scores.sized_regions import regions_with_smallest_size
 from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
 
@@ -238,7 +238,7 @@ class Outlook:
         sites = [site for name, site in self._sites.items() if name in plan.training_sites]
         doubtful = []
         for region, labels in (plan.data.regions or {}).items():
-            if region not in sized_regions(plan) or region in (plan.data.smallest_sizes or ()):
+            if region not in regions_with_smallest_size(plan) or region in (plan.data.smallest_sizes or ()):
                 continue
             chance = chance_of_smallest_size(sites, labels, plan.data)
             if chance is not None and chance < VERY_LIKELY:

@@ -19,6 +19,8 @@ from fedward_protocol.wire import federation_pb2 as pb
 FINDING = "finding"
 """The one target of a segmentation. A patient has a finding if any of their masks has one of the job's regions."""
 WITHOUT_FINDING, WITH_FINDING = "absent", "present"
+LABEL = "label"
+"""The characteristic of a segmentation with several regions. A patient counts in each region that a mask has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +29,14 @@ class Characteristic:
 
     Attributes:
         rows: The position of each of its `values` among those of all the job's characteristics.
+        is_of_labels: Whether it is `LABEL`.
     """
 
     name: str
     values: tuple[str, ...]
     is_class: bool
     rows: range
+    is_of_labels: bool = False
 
 
 class PatientCounts(Record):
@@ -54,7 +58,7 @@ CountsBySplit = dict[Split, PatientCounts]
 
 
 def characteristics_of(plan: Plan) -> list[Characteristic]:
-    """Return the targets of a built-in task, followed by its subgroup columns; nothing for any other job."""
+    """Return the targets of a built-in task, its subgroup columns and its `LABEL`; nothing for any other job."""
     if not plan.model.is_built_in:
         return []
     classes = [(target.name, target.classes or ()) for target in plan.data.targets or ()]
@@ -68,6 +72,11 @@ def characteristics_of(plan: Plan) -> list[Characteristic]:
     for name, values in (*classes, *subgroups):
         start = found[-1].rows.stop if found else 0
         found.append(Characteristic(name, values, len(found) < len(classes), range(start, start + len(values))))
+    regions = plan.data.region_names
+    if not plan.data.has_classes and len(regions) > 1:
+        # These come last, because sites of release 0.13 number the other rows without them.
+        rows = range(found[-1].rows.stop, found[-1].rows.stop + len(regions))
+        found.append(Characteristic(LABEL, regions, is_class=True, rows=rows, is_of_labels=True))
     return found
 
 

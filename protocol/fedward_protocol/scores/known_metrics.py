@@ -62,6 +62,7 @@ METRICS = (
     Metric("f1", "F1", "maximize", _SHARE),
     Metric(clinical.PRECISION, "precision", "maximize", _SHARE),
     Metric(clinical.LESION_SENSITIVITY, "lesion-wise sensitivity", "maximize", _SHARE),
+    Metric("found_hd95", "HD95", "minimize", _NOT_NEGATIVE, unit="mm", digits=2),
     Metric("hd95", "HD95", "minimize", _NOT_NEGATIVE, unit="mm", digits=2, synonyms=("hausdorff",), region_rank=2),
     Metric(clinical.VOLUME_ERROR, "relative volume error", "minimize", _NOT_NEGATIVE),
     Metric(clinical.FALSE_LESIONS, "false positives per scan", "minimize", _NOT_NEGATIVE, digits=2),

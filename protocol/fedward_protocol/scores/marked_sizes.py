@@ -1,7 +1,8 @@
 """Answer for each scan whether it has a region, by the size that a segmentation has marked.
 
 A scan is positive if the marked size reaches the model's smallest size. Sizes are in millilitres, or for 2D images in
-pixels of the image that the network receives, so that the sites' resolutions do not matter.
+pixels of the image that the network receives, so that the sites' resolutions do not matter. A scan has
+any finding if it is positive for one of the regions, and a patient is positive if one of their scans is.
 
 Each size is mapped to a score from 0 to 1 that keeps their order. A classifier's histograms, guards and estimates then
 apply. The score is no probability, so it is never shown.
@@ -9,8 +10,9 @@ apply. The score is no probability, so it is never shown.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Container, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -32,11 +34,13 @@ from fedward_protocol.scores.estimates.histograms import (
 from fedward_protocol.scores.estimates.predictions import Floats, Predictions, number_patients
 from fedward_protocol.scores.estimates.roc import per_class, spread
 from fedward_protocol.scores.estimates.thresholds import best_run, youden_by_bin
+from fedward_protocol.scores.sized_regions import ANY_FINDING, is_single_region, of_patients
 
 SCAN_AUC = "scan_auc"
 SCAN_SENSITIVITY = "scan_sensitivity"
 SCAN_SPECIFICITY = "scan_specificity"
 OF_SCANS = (SCAN_AUC, SCAN_SENSITIVITY, SCAN_SPECIFICITY)
+OF_PATIENTS = ("patient_auc", "patient_sensitivity", "patient_specificity")
 
 ANY_SIZE = 0.0
 """The smallest size with which every marked scan is positive."""
@@ -58,7 +62,8 @@ class MarkedSizes:
 
     Attributes:
         histogram: The histogram of the sizes' scores.
-        smallest: The smallest size at which the correct decisions were counted.
+        smallest: The smallest size at which the correct decisions were counted. The histograms of a union and of
+            patients have none of their own, because their decisions follow from those for the regions' scans.
         unmarked_positive: Under `minCases`, the scans without a mark that the first positive cell includes.
         unmarked_negative: The same for the first negative cell.
     """
@@ -105,27 +110,66 @@ def summarise_sizes(
     drawn: Mapping[str, Sequence[bool | None]],
     patients: Sequence[Hashable],
     smallest: Mapping[str, float],
+    union: Sequence[float] | None = None,
+    wanted: Container[str] = (),
 ) -> dict[str, MarkedSizes]:
-    """Return each region's histograms of marked sizes.
+    """Return the histograms of marked sizes, by the names of `sized_regions`.
 
     Args:
         sizes: By region, each scan's marked size.
         drawn: By region, whether each scan's ground truth has it; None if that is unknown.
         patients: Each scan's patient.
         smallest: By region, the smallest size at which decisions are counted. Without one, any mark is positive.
+        union: Each scan's marked size of all regions together.
+        wanted: The histograms to return besides those of the regions' scans.
     """
-    numbers = number_patients(patients)
-    found = {}
+    numbers = number_patients(patients).tolist()
+    by_region = {}
     for region, column in sizes.items():
-        known = [scan for scan, is_drawn in enumerate(drawn[region]) if is_drawn is not None]
-        # A patient counts in the cell of their first scan, so that the marked patients can be added up.
-        known.sort(key=lambda scan: not column[scan])
-        if known:
-            own = [column[scan] for scan in known]
-            truth = np.array([drawn[region][scan] for scan in known], bool)
-            decisions = np.array([is_positive(size, smallest.get(region, ANY_SIZE)) for size in own])
-            found[region] = Predictions(_scores(own), truth, decisions, numbers[known])
+        by_region[region] = {
+            scan: _Answer(numbers[scan], is_drawn, size, is_positive(size, smallest.get(region, ANY_SIZE)))
+            for scan, (is_drawn, size) in enumerate(zip(drawn[region], column, strict=True))
+            if is_drawn is not None
+        }
+    answers = {region: list(by_scan.values()) for region, by_scan in by_region.items()}
+    if union and ANY_FINDING in wanted:
+        by_scan = ([each[scan] for each in by_region.values() if scan in each] for scan in range(len(union)))
+        answers[ANY_FINDING] = [
+            _any_of(own)._replace(size=size) for own, size in zip(by_scan, union, strict=True) if own
+        ]
+
+    found = {}
+    for region, of_scans in answers.items():
+        by_patient: dict[int, list[_Answer]] = {}
+        for answer in of_scans:
+            by_patient.setdefault(answer.patient, []).append(answer)
+        if of_scans:
+            found[region] = _predictions(of_scans)
+        if of_scans and of_patients(region) in wanted:
+            found[of_patients(region)] = _predictions(map(_any_of, by_patient.values()))
     return {name: MarkedSizes(each, smallest.get(name, ANY_SIZE)) for name, each in histograms_of(found).items()}
+
+
+class _Answer(NamedTuple):
+    """Whether a scan or a patient has a region, and what the model says."""
+
+    patient: int
+    is_drawn: bool
+    size: float
+    is_positive: bool
+
+
+def _any_of(answers: Sequence[_Answer]) -> _Answer:
+    """Join the answers for a scan's regions, or for a patient's scans."""
+    is_drawn = any(each.is_drawn for each in answers)
+    size = max(each.size for each in answers)
+    return _Answer(answers[0].patient, is_drawn, size, any(each.is_positive for each in answers))
+
+
+def _predictions(answers: Iterable[_Answer]) -> Predictions:
+    # A patient counts in the cell of their first scan, so that the marked patients can be added up.
+    patients, truth, sizes, decisions = zip(*sorted(answers, key=lambda each: not each.size), strict=True)
+    return Predictions(_scores(sizes), np.array(truth, bool), np.array(decisions, bool), np.array(patients, np.intp))
 
 
 def protect_sizes(sizes: MarkedSizes, min_cases: int) -> MarkedSizes | None:
@@ -164,7 +208,7 @@ def choose_smallest_sizes(sites: Iterable[Mapping[str, MarkedSizes]]) -> dict[st
 
     A region is left out if it lacks positive or negative scans. It gets `ANY_SIZE` if no size does better than that.
     """
-    estimated = ({region: each.for_estimates() for region, each in site.items()} for site in sites)
+    estimated = ({name: site[name].for_estimates() for name in filter(is_single_region, site)} for site in sites)
     last_bins_below = _FIRST_BIN + np.arange(len(GRID)) * _BINS_PER_STEP - 1
     found = {}
     for region, histograms in per_class(estimated).items():

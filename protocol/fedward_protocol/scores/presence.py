@@ -4,6 +4,9 @@ A case's own Dice leaves out a region that is neither drawn nor predicted, and i
 mean thus mixes misses with false positives, and depends on the prevalence. Here the ground truth decides instead: the
 drawn regions get their overlap and distances, and the others count as marked or not. A score that includes the false
 positives is called mixed.
+
+With several regions, the false-positive rate of all regions covers each case that lacks one, even an ill one. That of
+the healthy is the rate of their union, `ANY_FINDING`.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from fedward_protocol.scores.clinical import PRECISION
 from fedward_protocol.scores.estimates.means import Moments, difference_of_means, summarise
 from fedward_protocol.scores.known_metrics import split_name
 from fedward_protocol.scores.region_metrics import MEASURES
+from fedward_protocol.scores.sized_regions import ANY_FINDING
 
 DICE_PRESENT = "dice_present"
 """The Dice of the regions that a case's ground truth has."""
@@ -26,8 +30,16 @@ FALSE_ALARMS = "false_alarms"
 BY_PRESENCE = (DICE_PRESENT, FALSE_ALARMS)
 WHERE_PRESENT = {measure: f"{measure}_present" for measure in (*MEASURES, PRECISION)}
 """For each measure to which a false positive adds the worst score, the name of its mean over the drawn regions."""
+HEALTHY_MARKED = f"{FALSE_ALARMS}_{ANY_FINDING}"
+"""Of several regions: 1 for a case without any if one is predicted, and otherwise 0."""
+FOUND_HD95 = "found_hd95"
+"""The HD95 of the regions that are drawn and predicted. That of all drawn regions has a penalty for each other one."""
+MISSED = "missed"
+"""1 for a drawn region of which nothing is predicted. Its sums count each region of each case, instead of patients."""
 GAIN = "gain_"
 """The prefix of the sums that compare the final model with one that a site has trained alone."""
+PAIRED = (*BY_PRESENCE, HEALTHY_MARKED)
+"""The scores that are also given as gains, and for subgroups."""
 ALL_REGIONS = ""
 MOST_SUMS = len(BY_PRESENCE) * (MOST_REGIONS + 1)
 
@@ -88,8 +100,12 @@ def presence_names(regions: Sequence[str]) -> list[str]:
     scopes = (ALL_REGIONS, *regions)
     names = [name_of(metric, region) for region in scopes for metric in BY_PRESENCE]
     names += [GAIN + metric for metric in BY_PRESENCE]
+    if len(regions) > 1:
+        names += [HEALTHY_MARKED, GAIN + HEALTHY_MARKED]
+    names += [FOUND_HD95, MISSED]
     others = [metric for metric in WHERE_PRESENT.values() if metric != DICE_PRESENT]
     names += [name_of(metric, region) for region in scopes for metric in others]
+    names += [name_of(metric, region) for region in regions for metric in (FOUND_HD95, MISSED)]
     return [name for name in names if is_metric_name(name)][:MOST_SUMS]
 
 
@@ -128,31 +144,52 @@ def columns_by_presence(
         columns[name_of(FALSE_ALARMS, region)] = [false_positive("dice", *case) for case in scoped]
         for measure, metric in WHERE_PRESENT.items():
             columns[name_of(metric, region)] = [mean_where_present(measure, *case) for case in scoped]
+    if len(regions) > 1:
+        marks = zip(cases, columns[FALSE_ALARMS], strict=True)
+        columns[HEALTHY_MARKED] = [math.nan if any(labels.values()) else mark for (labels, _), mark in marks]
     return columns
 
 
-def summarise_by_presence(values: Columns, drawn: Drawn, patients: Sequence[str]) -> dict[str, Moments]:
-    """Return the sums of `columns_by_presence` by name, for all regions together and for each one.
+def summarise_by_presence(
+    values: Columns, drawn: Drawn, patients: Sequence[str], predicted: Drawn | None = None
+) -> dict[str, Moments]:
+    """Return the sums of `presence_names`, for all regions together and for each one.
 
-    Without a false positive, the scores besides the Dice are left out, because they equal the mixed ones.
+    `predicted` says by region whether each case's prediction has it.
     """
-    scopes = (ALL_REGIONS, *drawn)
-    columns = columns_by_presence(values, drawn, scopes)
-    wanted = set()
-    for region in scopes:
-        is_marked = 1 in columns.get(name_of(FALSE_ALARMS, region), ())
-        metrics = (*BY_PRESENCE, *WHERE_PRESENT.values()) if is_marked else BY_PRESENCE
-        wanted |= {name_of(metric, region) for metric in metrics}
-    names = [name for name in presence_names(list(drawn)) if name in wanted and name in columns]
-    found = {name: summarise(columns[name], patients) for name in names}
-    return {name: moments for name, moments in found.items() if moments.patients}
+    columns = columns_by_presence(values, drawn, (ALL_REGIONS, *drawn))
+    sums = {name: summarise(column, patients) for name, column in columns.items()}
+    if predicted:
+        sums |= _distances(values, drawn, predicted, patients)
+    found = {name: sums[name] for name in presence_names(list(drawn)) if name in sums and sums[name].patients}
+    if found and HEALTHY_MARKED in sums:
+        # Even if it is empty, or a site without healthy patients would look like one of release 0.13.
+        found[HEALTHY_MARKED] = sums[HEALTHY_MARKED]
+    return found
+
+
+def _distances(values: Columns, drawn: Drawn, predicted: Drawn, patients: Sequence[str]) -> dict[str, Moments]:
+    """Return the sums of `FOUND_HD95` and `MISSED`. A case without distances, as of undrawn slices, is in neither."""
+    sums = {MISSED: Moments()}
+    by_case: list[list[float]] = [[] for _ in patients]
+    for region in drawn:
+        distances = values.get(name_of("hd95", region), ())
+        measured = [case for case, distance in enumerate(distances) if drawn[region][case] and not math.isnan(distance)]
+        found = [case for case in measured if predicted[region][case]]
+        for case in found:
+            by_case[case].append(distances[case])
+        sums[name_of(FOUND_HD95, region)] = summarise([distances[i] for i in found], [patients[i] for i in found])
+        sums[name_of(MISSED, region)] = summarise(float(not predicted[region][case]) for case in measured)
+        sums[MISSED] += sums[name_of(MISSED, region)]
+    sums[FOUND_HD95] = summarise([fmean(own) if own else math.nan for own in by_case], patients)
+    return sums
 
 
 def gains_by_presence(federated: Columns, alone: Columns, drawn: Drawn, patients: Sequence[str]) -> dict[str, Moments]:
     """Return the sums of one model's Dice and false-positive rate minus another's, given both on the same cases."""
     own = columns_by_presence(federated, drawn)
     other = columns_by_presence(alone, drawn)
-    found = {GAIN + name: difference_of_means(own[name], other[name], patients) for name in BY_PRESENCE if own}
+    found = {GAIN + name: difference_of_means(own[name], other[name], patients) for name in PAIRED if name in own}
     return {name: moments for name, moments in found.items() if moments.patients}
 
 

@@ -21,7 +21,7 @@ from fedward_protocol.plan.deep_supervision import covering_heads
 from fedward_protocol.privacy import score_noise
 from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.scores.presence import presence_names
-from fedward_protocol.scores.sized_regions import sized_regions
+from fedward_protocol.scores.sized_regions import regions_with_smallest_size, sized_regions
 
 PROGRESS_PER_SECOND = 2.0
 PROGRESS_BURST = 40
@@ -233,10 +233,16 @@ class Allowance:
         return presence_names(plan.data.region_names)[: self.most_metrics // 2 * 2]
 
     def sized_regions(self, plan: Plan) -> tuple[str, ...]:
-        """Return the regions of a segmentation whose histograms of marked sizes may leave."""
-        regions = sized_regions(plan) if plan.sends_counts_and_sizes else ()
+        """Return the names of a segmentation's histograms of marked sizes that may leave.
+
+        With `minCases` they are only those of single regions' scans. The union minus one region would count the
+        patients who have only the other, and the scans minus the patients would be the few second scans.
+        """
+        regions = regions_with_smallest_size(plan) if plan.sends_counts_and_sizes else ()
         allows_more_than_means = self.has_exact_scores and self.has_moments and self.most_metrics > 0
-        return regions if allows_more_than_means and len(regions) <= self.most_classes else ()
+        if not (allows_more_than_means and 0 < len(regions) <= self.most_classes):
+            return ()
+        return regions if self.min_cases > 1 else sized_regions(plan)
 
     @property
     def has_unsuitable_scans(self) -> bool:
@@ -293,7 +299,7 @@ class Allowance:
             and not plan.is_external(site)
             and allows_exact_scores
             and not counts_privacy_loss,
-            counted=_counted(plan, limits) if allows_more_than_means and not counts_privacy_loss else (),
+            counted=_counted(plan, limits, min_cases) if allows_more_than_means and not counts_privacy_loss else (),
         )
 
     @classmethod
@@ -312,7 +318,7 @@ class Allowance:
         )
 
 
-def _counted(plan: Plan, limits: EvaluationLimits) -> tuple[Characteristic, ...]:
+def _counted(plan: Plan, limits: EvaluationLimits, min_cases: int) -> tuple[Characteristic, ...]:
     if not plan.sends_counts_and_sizes:
         return ()
     columns = _listed_subgroups(plan, limits)
@@ -320,7 +326,11 @@ def _counted(plan: Plan, limits: EvaluationLimits) -> tuple[Characteristic, ...]
     classes = len(scored_classes(plan.data.targets or ()))
     if limits.max_classes is not None and max(classes, 1) > limits.max_classes:
         return ()
-    return tuple(each for each in characteristics_of(plan) if each.is_class or each.name in columns)
+    counted = [each for each in characteristics_of(plan) if each.is_class or each.name in columns]
+    if min_cases > 1:
+        # The patients of two labels, minus those with a finding, would be the few who have both.
+        counted = [each for each in counted if not each.is_of_labels]
+    return tuple(counted)
 
 
 def _listed_subgroups(plan: Plan, limits: EvaluationLimits) -> dict[str, tuple[str, ...]]:

@@ -69,7 +69,7 @@ def release(
     if is_small_group(patients, token.min_cases):
         _replace_scores(leaving, {}, Summaries(label_check=label_check))
         return
-    marked_sizes = _marked_sizes(given, allowance.sized_regions(plan), min_cases)
+    marked_sizes = _marked_sizes(given, replace(allowance, min_cases=min_cases).sized_regions(plan), min_cases)
     if has_few_labels(received.summaries, plan, min_cases):
         _replace_scores(leaving, {}, Summaries(label_check=label_check, marked_sizes=marked_sizes))
         if of_healthy := keep_false_positives(received, allowance):

@@ -60,7 +60,8 @@ class ReleasedCounts:
         release = _Release(dataset=token.dataset, patients=patients, totals=totals, counts=counts)
         record = self._record(token.job.uid)
         if record.exists():
-            return counts if _read(record) == release else {}
+            first = _read(record)
+            return first.counts if _repeats(release, first) else {}
         fewest = max(token.min_cases, FEWEST_CHANGES)
         if any(_differs_by_few(release, _read(other), fewest) for other in self._folder.glob("*.patients")):
             _log.warning("the numbers of patients stay at the site, because they differ little from an earlier job's")
@@ -152,6 +153,16 @@ def _totals(given: CountsBySplit, characteristics: Iterable[Characteristic]) -> 
             name = repr((each.is_class, class_name(each.name), class_name(value)))
             totals[name] = sum(split.by_row.get(row, 0) for split in given.values())
     return totals
+
+
+def _repeats(release: _Release, first: _Release) -> bool:
+    """Return whether a job has the counts that it had first. One that began with release 0.13 then had fewer rows."""
+    if (release.dataset, release.patients) != (first.dataset, first.patients):
+        return False
+    if release.counts.keys() != first.counts.keys() or not first.totals.items() <= release.totals.items():
+        return False
+    pairs = ((counts, release.counts[split]) for split, counts in first.counts.items())
+    return all(old.patients == new.patients and old.by_row.items() <= new.by_row.items() for old, new in pairs)
 
 
 def _differs_by_few(release: _Release, earlier: _Release, fewest: int) -> bool:

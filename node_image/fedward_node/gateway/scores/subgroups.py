@@ -22,7 +22,7 @@ from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.estimates.predictions import Floats, share_below
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
-from fedward_protocol.scores.presence import BY_PRESENCE
+from fedward_protocol.scores.presence import PAIRED
 from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -92,7 +92,7 @@ def _subgroup_sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: 
             yield from _classification_sums(cases, groups, names, allowance.min_cases)
 
     # Under minCases these have no totals, and the mixed Dice is the only score of a subgroup.
-    for name in filter(totals.presence.__contains__, BY_PRESENCE):
+    for name in filter(totals.presence.__contains__, PAIRED):
         yield from _metric_sums(cases, _with_members(groups, [cases.scored(name)]), name)
 
     task = plan.model.built_in_task

@@ -81,8 +81,8 @@ def main() -> None:
 
 
 def _counted_case(listed: Listed[Case], measured: Measured) -> CountedCase:
-    has_finding = any(measured.drawn.values())
-    return CountedCase(listed.case.name, listed.patient, listed.split, [int(has_finding)])
+    regions = [region for region, is_drawn in measured.drawn.items() if is_drawn]
+    return CountedCase(listed.case.name, listed.patient, listed.split, [int(bool(regions))], regions)
 
 
 def _measure(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from fedward_protocol.datasets.patient_counts import Characteristic, CountsBySplit, PatientCounts, characteristics_of
@@ -14,13 +14,14 @@ from fedward_protocol.splits import USED_SPLITS, Split
 class CountedCase(NamedTuple):
     """A case that a job uses. `classes` has the position of its class in each target, or None if that is unknown.
 
-    A segmentation has one target: 1 if the mask has a finding, and otherwise 0.
+    A segmentation has one target: 1 if the mask has a finding, and otherwise 0. `regions` are those of that mask.
     """
 
     name: str
     patient: str
     split: Split
     classes: Sequence[int | None]
+    regions: Collection[str] = ()
 
 
 def count_patients(cases: Iterable[CountedCase], groups: Mapping[str, Mapping[str, str]], plan: Plan) -> CountsBySplit:
@@ -35,7 +36,8 @@ def _count(
     patients: Sequence[Sequence[CountedCase]], groups: Mapping[str, Mapping[str, str]], plan: Plan
 ) -> PatientCounts:
     characteristics = characteristics_of(plan)
-    targets = [each for each in characteristics if each.is_class]
+    targets = [each for each in characteristics if each.is_class and not each.is_of_labels]
+    labels = [each for each in characteristics if each.is_of_labels]
     columns = [each for each in characteristics if not each.is_class]
     by_row = {row: 0 for each in characteristics for row in each.rows}
     unscored: dict[int, Counter[int]] = defaultdict(Counter)
@@ -52,6 +54,9 @@ def _count(
                 by_row[target.rows[own]] += 1
             if not is_scored:
                 unscored_targets.append(number)
+        for label in labels:
+            for region in {region for case in cases for region in case.regions}:
+                by_row[label.rows[label.values.index(region)]] += 1
         for column in columns:
             row = _row_of_subgroup(cases, column, groups.get(column.name, {}))
             if row is not None:

@@ -39,7 +39,7 @@ def released(evaluation, plan, site, min_cases):
     return leaving
 
 
-def ended(out, validation, tests=None, digest=MODEL.digest, statuses=(), **settings):
+def ended(out, validation, tests=None, digest=MODEL.digest, statuses=(), thresholds=None, **settings):
     """Write the folder of a job whose sites reported this, and return its result."""
     tests = tests or {}
     fields = {
@@ -54,7 +54,8 @@ def ended(out, validation, tests=None, digest=MODEL.digest, statuses=(), **setti
     folder.make()
     plan = Plan.model_validate(fields | settings)
     folder.plan.write_bytes(plan.canonical())
-    status = pb.JobStatus(state="Completed", best=MODEL, thresholds=given_thresholds(plan.data), sites=statuses)
+    thresholds = thresholds or given_thresholds(plan.data)
+    status = pb.JobStatus(state="Completed", best=MODEL, thresholds=thresholds, sites=statuses)
     history = [pb.Observation(status=status)]
     for site, report in validation.items():
         history.append(pb.Observation(site_round=pb.SiteRound(round=1, site=site, evaluated_round=1, report=report)))

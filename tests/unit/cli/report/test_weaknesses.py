@@ -146,7 +146,7 @@ def test_clinical_scores_are_shown_beside_the_others(tmp_path):
     summary, report, card = texts(tmp_path, values)
     assert re.search(r"sensitivity +0.611.*\n +mixed precision +0.733", summary)
     assert "0.522" in report
-    assert "| site | scored on | mixed Dice | mixed HD95 in mm |" in card
+    assert "| site | scored on | mixed Dice | penalised mixed HD95 in mm |" in card
     assert "| label | scored on | mixed Dice |\n" in card
     assert "| cyst | 0.522" in card
 

@@ -107,6 +107,21 @@ def test_a_false_positive_in_nested_regions_counts_once(tmp_path):
     assert [scores[f"false_lesions{region}"] for region in ("", "_tumour", "_core")] == [1, 1, 1]
 
 
+@pytest.mark.parametrize(("logits", "predicted"), [((5, 5), [True, True]), ((-5, 5), [False, True])])
+def test_the_union_of_nested_regions_counts_each_voxel_once(tmp_path, logits, predicted):
+    names = ["oedema", "core"]
+    plan = a_plan(names)
+    nested = plan.data.model_copy(update={"regions": {"tumour": ("oedema", "core"), "core": ("core",)}})
+    plan = plan.model_copy(update={"data": nested})
+    cases = load_cases([write_dataset(tmp_path, two_organs(), names)], plan, 1).validation
+    task = SimpleNamespace(stopped=False, progress=lambda *_, **__: None)
+
+    single = score_cases(constant_network(*logits), cases, [("case", "patient")], plan, task).single
+
+    assert single.union_sizes == single.sizes["tumour"] > [0]
+    assert [single.predicted[region][0] for region in ("core", "tumour")] == predicted
+
+
 def test_a_case_has_the_mean_of_its_regions_shares_and_the_sum_of_their_false_lesions():
     regions = {"a": {"precision": 1, "false_lesions": 1}, "b": {"precision": 0, "false_lesions": 2}, "c": {}}
     found = scores_of_case(regions)

@@ -60,7 +60,40 @@ def test_a_patient_has_a_finding_in_any_scan_but_a_subgroup_only_in_all(site):
     cases = [CountedCase(name, name[0], Split.TEST, [finding]) for name, finding in (("a1", 0), ("a2", 1), ("b1", 0))]
     groups = {"sex": {"a1": "female", "a2": "male", "b1": "male"}}
     (found,) = count_patients(cases, groups, site.plan).values()
-    assert found == PatientCounts(patients=2, by_row={0: 1, 1: 1, FEMALE: 0, MALE: 1}, unscored={MALE: 1})
+    by_row = {0: 1, 1: 1, FEMALE: 0, MALE: 1} | dict.fromkeys(range(4, 7), 0)  # the last are the regions of BraTS
+    assert found == PatientCounts(patients=2, by_row=by_row, unscored={MALE: 1})
+
+
+def labelled_job(site):
+    """Give a site a job with two labels, and return the counts of patients of whom one has both."""
+    new_job(site, classifies=False, regions={name: (name,) for name in ("bleeding", "infarct")})
+    site.plan = site.plan.model_copy(
+        update={"evaluation": site.plan.evaluation.model_copy(update={"subgroups": SEXES})}
+    )
+    scans = [(patient, ["bleeding"]) for patient in "aabcdef"] + [(patient, ["infarct"]) for patient in "fghijkl"]
+    scans += [(patient, []) for patient in "amnopqr"]
+    cases = [CountedCase(str(at), who, Split.TRAINING, [len(own)], own) for at, (who, own) in enumerate(scans)]
+    return count_patients(cases, {}, site.plan)
+
+
+async def test_a_segmentation_counts_its_patients_by_label_after_the_rows_of_release_0_13(site):
+    given = labelled_job(site)
+    assert await leaving(site, given, min_cases=1, evaluation=LISTED) == counts(training=(18, 6, 12, 0, 0, 6, 7))
+
+
+async def test_min_cases_keeps_the_labels_at_the_site_because_they_would_count_the_patients_with_both(site):
+    given = labelled_job(site)
+    _, with_finding, _, _, bleeding, infarct = given[Split.TRAINING].by_row.values()
+    assert bleeding + infarct - with_finding == 1
+    assert await leaving(site, given, min_cases=5, evaluation=LISTED) == counts(training=(18, 6, 12, 0, 0))
+
+
+def test_a_job_that_began_without_the_labels_repeats_its_first_counts(site):
+    given = labelled_job(site)
+    released = ReleasedCounts(site.folder)
+    first = released.release(given, site.token(min_cases=5), site.plan)
+    assert first
+    assert released.release(given, site.token(min_cases=1), site.plan) == first
 
 
 async def test_the_counts_leave_and_the_audit_log_names_them(site):
