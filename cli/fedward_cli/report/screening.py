@@ -63,13 +63,13 @@ def scan_answers(result: Result, board: Sequence[SplitScores]) -> list[ScanAnswe
     return found
 
 
-def _of_one_unit(scores: Sequence[Score]) -> tuple[str, Sequence[Score]]:
+def _of_one_unit(scores: Sequence[Score]) -> tuple[str, list[Score]]:
     """Return the scores of patients if there are any, and otherwise those of scans. Both get the latter's names."""
     names = dict(zip(OF_PATIENTS, OF_SCANS, strict=True))
     of_patients = [
         score.model_copy(update={"metric": names[score.metric]}) for score in scores if score.metric in names
     ]
-    return ("patients", of_patients) if of_patients else ("scans", scores)
+    return ("patients", of_patients) if of_patients else ("scans", list(scores))
 
 
 def rules(result: Result) -> Iterator[str]:
