@@ -185,21 +185,6 @@ def _distances(values: Columns, drawn: Drawn, predicted: Drawn, patients: Sequen
     return sums
 
 
-def with_equal_sums(
-    presence: Mapping[str, Moments], mixed: Mapping[str, Moments], regions: Sequence[str]
-) -> dict[str, Moments]:
-    """Add the sums that `summarise_by_presence` has left out because they equal the `mixed` ones."""
-    found = dict(presence)
-    for region in (ALL_REGIONS, *regions):
-        is_marked = presence.get(name_of(FALSE_ALARMS, region), Moments()).sum > 0
-        if is_marked or name_of(DICE_PRESENT, region) not in presence:
-            continue
-        for measure, metric in WHERE_PRESENT.items():
-            if name_of(measure, region) in mixed:
-                found.setdefault(name_of(metric, region), mixed[name_of(measure, region)])
-    return found
-
-
 def gains_by_presence(federated: Columns, alone: Columns, drawn: Drawn, patients: Sequence[str]) -> dict[str, Moments]:
     """Return the sums of one model's Dice and false-positive rate minus another's, given both on the same cases."""
     own = columns_by_presence(federated, drawn)

@@ -25,9 +25,9 @@ from fedward_protocol.scores.estimates.histograms import Cell, Group, Histogram,
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
 from fedward_protocol.scores.marked_sizes import ANY_SIZE, MarkedSizes
-from fedward_protocol.scores.presence import GAIN, presence_names, with_equal_sums
+from fedward_protocol.scores.presence import GAIN, presence_names
 from fedward_protocol.scores.region_metrics import AUXILIARY, metric_names, without_channel
-from fedward_protocol.scores.sized_regions import sized_regions
+from fedward_protocol.scores.sized_regions import of_patients, sized_regions
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.secure_sum.masks import Words
 from fedward_protocol.splits import USED_SPLITS, Split
@@ -111,8 +111,6 @@ class SumLayout:
 
     def numbers_of(self, summaries: Summaries, patients: CountsBySplit) -> Numbers:
         """Return the numbers of each figure that a site's test has."""
-        regions = self._plan.data.region_names
-        summaries = replace(summaries, presence=with_equal_sums(summaries.presence, summaries.moments, regions))
         subgroups = {(each.column, each.value, each.name): each for each in summaries.subgroups}
         found = {}
         for figure in self.figures:
@@ -219,7 +217,7 @@ def _of_segmentation(plan: Plan) -> Iterator[Figure]:
         if plan.evaluation.train_alone or not name.startswith(GAIN):
             yield Figure(Kind.PRESENCE, name, _MOMENTS, scope_of(name))
     for name in sized_regions(plan):
-        scope = name if name in regions else WHOLE_TEST
+        scope = next((region for region in regions if name in (region, of_patients(region))), WHOLE_TEST)
         yield Figure(Kind.MARKED_SIZES, name, 2 * (_OF_A_GROUP + marked_sizes.STEPS), scope)
     yield from _of_subgroups(plan, "dice", _MOMENTS, WHOLE_TEST)
 
@@ -244,7 +242,7 @@ def _of_patients(plan: Plan) -> Iterator[Figure]:
     # of another split could be subtracted from them.
     for each in characteristics_of(plan):
         if each.is_class:
-            scope = each.name if plan.data.has_classes or each.name in plan.data.region_names else WHOLE_TEST
+            scope = each.name if plan.data.has_classes else WHOLE_TEST
             yield Figure(Kind.PATIENTS, Split.TEST.value, len(each.rows), scope, each.name, rows=each.rows)
 
 
