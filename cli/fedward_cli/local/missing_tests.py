@@ -19,7 +19,7 @@ def lacks_tests(result: Result) -> bool:
 
 def unused_sites(result: Result, plan: Plan) -> set[str]:
     """Return the sites on whose data nothing of a completed run rests: the external ones that have no score."""
-    return set(filter(plan.is_external, plan.sites)) - {score.site for score in result.scores}
+    return set(filter(plan.is_external, plan.sites)) - result.tested_sites
 
 
 def has_stored_test(result: Result, folder: Folder, plan: Plan, site: str) -> bool:

@@ -72,8 +72,7 @@ def outdated_sites(result: Result, folder: Folder, data: Mapping[str, Path]) -> 
     """Describe the changes at each site whose data are no longer those behind a completed run's result."""
     if lacks_tests(result):  # a site may have been repaired, so that the same command makes up its test
         plan = folder.read_plan()
-        tested = {score.site for score in result.scores if score.split != "validation"}
-        owing = {site for site in plan.test_sites if site not in tested}
+        owing = {site for site in plan.test_sites if site not in result.tested_sites}
         owing -= {site for site in owing if has_stored_test(result, folder, plan, site)}
         data = {site: root for site, root in data.items() if site not in owing}
     changes = {site: changes_since(result, folder, site, root) for site, root in data.items()}

@@ -6,10 +6,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from fedward_cli.observation.observe import History
+from fedward_cli.observation.summed_test import gaps_of_sum, part_of_total
 from fedward_cli.records import SPLITS, Problem, SiteResult, Split
-from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure, mixes_definitions, selective_sites
-from fedward_cli.records.site_evaluation import SiteEvaluation
+from fedward_cli.records.partial_scores import Coverage
+from fedward_cli.records.site_evaluation import TOTAL, SiteEvaluation, site_names
+from fedward_cli.records.split_results import part_of_test
 from fedward_protocol.findings import Code, Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
@@ -34,6 +36,7 @@ def evaluations_of(
 ) -> Evaluations:
     """Return the sites' evaluations of `model`, by split and site. Evaluations of other rounds' models are ignored.
 
+    The total of a secure sum takes the place of its members, under the name `TOTAL`.
     `has_samples` says that the rounds have validated only samples, whose sums must not pass for those of all patients.
     """
     found: Evaluations = {split: {} for split in SPLITS}
@@ -43,6 +46,10 @@ def evaluations_of(
     summaries |= {site: Summaries.read(each.summaries) for site, each in history.validation_of_best().items()}
     asked = {record.site for record in history.records if record.evaluated_round == model.round}
     are_counted = any(site.validation_cases for site in sites)
+    tests = {site: test for (site, digest), test in history.tests.items() if digest == model.digest}
+    total = history.totals.get(model.digest)
+    if total is not None:
+        found["test"][TOTAL] = part_of_total(total, tests)
     for site in sites:
         # A gateway reports too few validation cases as none.
         is_too_small = are_counted and not site.validation_cases and not site.metrics
@@ -50,15 +57,11 @@ def evaluations_of(
         may_withhold = site.may_withhold and not (is_too_small or has_changed)
         if site.metrics or site.name in summaries or (may_withhold and site.name in asked):
             own = summaries.get(site.name, Summaries())
-            found["validation"][site.name] = SiteEvaluation(
-                site.metrics, own, site.validation_cases > 0, may_withhold, cases=site.validation_cases
-            )
-        test = history.tests.get((site.name, model.digest))
-        if test is not None:
+            part = SiteEvaluation(site.metrics, own, site.validation_cases > 0, may_withhold, site.validation_cases)
+            found["validation"][site.name] = replace(part, withholds_all=may_withhold and part.is_empty)
+        if site.name in tests and not (total and site.name in total.members):
             split: Split = "external" if site.is_external else "test"
-            own = Summaries.read(test.summaries)
-            may_withhold = site.may_withhold_in_test(test.metrics)
-            found[split][site.name] = SiteEvaluation(means(test.metrics), own, may_withhold=may_withhold)
+            found[split][site.name] = part_of_test(site, tests[site.name], is_beside_total=TOTAL in found[split])
     return found
 
 
@@ -75,7 +78,7 @@ def gaps(
     `regions` are the structures that a built-in segmentation predicts. `unfitted` are the sites that the model lacks;
     the warning about them says whether they have scores.
     """
-    validated = [name for name, site in found["validation"].items() if not _is_empty(site)]
+    validated = [name for name, site in found["validation"].items() if not site.is_empty]
     unscored = [site for site in plan.training_sites if site not in validated and site not in unfitted]
     if validated and unscored:
         cause = "where the final model was not evaluated, no validation case has a score, or the gateway withheld them"
@@ -87,10 +90,11 @@ def gaps(
     tested = found["test"] | found["external"]
     if silent := [site for site in untested_sites(plan, found) if site not in unfitted]:
         yield missing_test(plan, silent)
-    if empty := [name for name, site in tested.items() if _is_empty(site)]:
+    yield from map(not_evaluated, gaps_of_sum(tested))
+    if empty := [name for name, site in tested.items() if site.is_empty and not site.main_scores]:
         gap = not_evaluated(f"the test leaves out {_listed(empty)}: {_causes_of_empty_test(plan)}")
         yield gap.model_copy(update={"test": "empty"})
-    unpaired = [name for name, site in found["test"].items() if not site.summaries.gains]
+    unpaired = site_names(found["test"], [name for name, site in found["test"].items() if not site.summaries.gains])
     if plan.evaluation.train_alone and unpaired:
         yield not_evaluated(
             f"the comparison with training alone leaves out {_listed(unpaired)}: no paired scores were released"
@@ -105,7 +109,8 @@ def gaps(
 
 def untested_sites(plan: Plan, found: Evaluations) -> list[str]:
     """Return the sites that should have tested the final model, but from which no result has arrived."""
-    return [site for site in plan.test_sites if site not in found["test"] | found["external"]]
+    parts = found["test"] | found["external"]
+    return [site for site in plan.test_sites if site not in site_names(parts, parts)]
 
 
 def missing_test(plan: Plan, sites: Sequence[str], site: str | None = None) -> Problem:
@@ -120,7 +125,18 @@ def missing_test(plan: Plan, sites: Sequence[str], site: str | None = None) -> P
 
 def _incomplete_means(split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str]) -> Iterator[Problem]:
     yield from _without_overall_figure(split, sites, regions)
-    if lacking := _lacking(_averaged(sites, regions), regions, "finite value"):
+    coverage = Coverage(sites, regions)
+    averaged = _averaged(sites, regions)
+    names = sorted({name for own in averaged.values() for name in own})
+    partial = {name: silent for name in names if (silent := coverage.withholding_mean(name))}
+    if partial and not any(each.summaries.noisy for each in sites.values()):
+        silent = sorted({site for own in partial.values() for site in site_names(sites, own)})
+        yield not_evaluated(
+            f"there is no overall {_listed(list(partial))} ({_SPLIT_NAMES[split]}), because of scores that "
+            f"{_listed(silent)} withheld; the other sites' scores describe only those sites"
+        )
+    whole = {site: own.difference(partial) for site, own in averaged.items()}
+    if lacking := _lacking(whole, regions, "finite value"):
         yield not_evaluated(f"some means ({_SPLIT_NAMES[split]}) leave out {lacking}")
 
 
@@ -209,10 +225,6 @@ def _causes_of_empty_test(plan: Plan) -> str:
     return causes
 
 
-def _is_empty(site: SiteEvaluation) -> bool:
-    return not (site.metrics or site.summaries.rounded or site.summaries.histograms or site.summaries.noisy)
-
-
 def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[Problem]:
     summary = noisy.pooled(site.summaries.noisy for site in sites.values())
     hidden = [name for name, sums in summary.means.items() if noisy.mean_score(sums) is None]
@@ -258,10 +270,12 @@ def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[Pro
     subject = f"pooled AUC, sensitivity and specificity ({_SPLIT_NAMES[split]}) leave out"
     if len(classes) > 1:
         subject += " classes of"
+    outcome = "; a figure that lacks them is shown only as that of the other sites" if len(sites) > 1 else ""
     if withheld := [name for name, site in sites.items() if Histogram() in site.summaries.histograms.values()]:
         yield not_evaluated(
-            f"{subject} {_listed(withheld)}: the positive or the negative patients are fewer than minCases"
+            f"{subject} {_listed(withheld)}: the positive or the negative patients are fewer than minCases{outcome}"
         )
+    sites = {name: site for name, site in sites.items() if name != TOTAL}
     if others := [name for name, site in sites.items() if site.metrics and classes - set(site.summaries.histograms)]:
         yield not_evaluated(
             f"{subject} {_listed(others)}: the policy withholds them, or the program has other classes or no scores"

@@ -120,7 +120,8 @@ class History:
         closed: The closed rounds by number.
         status: The latest status.
         tests: The sites' evaluations on their test patients, by site and the model's digest.
-        validations: Likewise those of the final model on all validation patients, if `records` are of samples.
+        totals: The totals of the tests that the sites have added in a secure sum, by the model's digest.
+        validations: Like `tests`, those of the final model on all validation patients, if `records` are of samples.
         withheld: The sites that withheld the scores of some round, because their patients had changed.
     """
 
@@ -137,6 +138,7 @@ class History:
         self.closed: dict[int, pb.RoundClosed] = {}
         self.status = pb.JobStatus()
         self.tests: dict[tuple[str, bytes], pb.Evaluation] = {}
+        self.totals: dict[bytes, pb.TestTotal] = {}
         self.validations: dict[tuple[str, bytes], pb.Evaluation] = {}
         self.withheld: set[str] = set()
         # Too large for the files, and not needed there: the aggregator repeats them to each new observer.
@@ -173,6 +175,8 @@ class History:
             case "site_test":
                 test = observation.site_test
                 self.tests[test.site, test.evaluation.model_digest] = test.evaluation
+            case "test_total":
+                self.totals[observation.test_total.model_digest] = observation.test_total
             case "site_validation":
                 validation = observation.site_validation
                 self.validations[validation.site, validation.evaluation.model_digest] = validation.evaluation

@@ -31,6 +31,7 @@ from fedward_cli.observation.evaluations import (
     validated_only_healthy,
 )
 from fedward_cli.observation.observe import History
+from fedward_cli.observation.summed_test import record_of_sum
 from fedward_cli.records import (
     METRICS,
     ROUNDS,
@@ -43,13 +44,13 @@ from fedward_cli.records import (
     SiteResult,
 )
 from fedward_cli.records.class_orders import with_given_orders
-from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.metrics import means, overall_metrics, overall_score
 from fedward_cli.records.overall_figures import has_overall_figure
+from fedward_cli.records.partial_scores import Coverage
 from fedward_cli.records.patients import named_counts
 from fedward_cli.records.rounds import pooled_aucs
-from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.scores import with_clinical_scores_last
+from fedward_cli.records.split_results import SplitResults
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.classifier import has_exact_head
@@ -60,7 +61,7 @@ from fedward_protocol.findings import Finding
 from fedward_protocol.label_check.verdicts import NOT_JUDGED, not_reported
 from fedward_protocol.model_sites import ModelSites
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.evaluation import ACCURACY
+from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates import roc
@@ -115,20 +116,23 @@ def result_of(
         evaluations = evaluations_of(model, sites, history, has_samples=plan.compares_on_samples)
     shown = _as_shown(evaluations, plan)
     subgroups = tuple(subgroup_scores(plan, shown, thresholds))
-    scored_splits = [CombinedEvaluation(split, by_name, regions, decision_rule) for split, by_name in shown.items()]
-    scores = tuple(score for scored in scored_splits for score in scored.scores())
+    has_patients = not any(Trait.PATIENTS_UNDECLARED in site.traits for site in sites)
+    scored_splits = [
+        SplitResults(split, parts, regions, decision_rule, status.thresholds, has_patients=has_patients)
+        for split, parts in shown.items()
+    ]
+    scores = tuple(score for scored in scored_splits for score in scored.scores)
     if regions:
         scores = with_clinical_scores_last(scores)
-    has_patients = not any(Trait.PATIENTS_UNDECLARED in site.traits for site in sites)
-    of_scans = [
-        ScanScores(split, by_name, status.thresholds, has_patients=has_patients) for split, by_name in shown.items()
-    ]
-    scores += tuple(score for scored in of_scans for score in scored.scores())
+    scores += tuple(score for scored in scored_splits for score in scored.of_scans)
+    tests = evaluations.get("test", {}) | evaluations.get("external", {})
+    total = history.totals.get(model.digest) if model and tests else None
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
     validated = evaluations.get("validation", {})
     metrics = {name: value for name, value in metrics.items() if has_overall_figure(name, validated, regions)}
     if thresholds and scores:
         metrics = _with_final_accuracy(metrics, scores)
+    metrics = _without_partial(metrics, Coverage(validated, regions), is_pooled=pooled_auc is not None)
     missing = tuple(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round ended without this site", site=site, round=number)
         for number, closed in sorted(history.closed.items())
@@ -207,10 +211,12 @@ def result_of(
         metrics=metrics,
         score=noisy_metrics.get(plan.evaluation.metric) if noisy else exact_score,
         scores=scores,
+        partial_scores=tuple(score for scored in scored_splits for score in scored.partial),
+        summed_test=record_of_sum(plan, total, tests, [each for scored in scored_splits for each in scored.decisions]),
         has_derived_scores=True,
         heterogeneity=tuple(each for scored in scored_splits for each in scored.heterogeneity()),
-        roc=tuple(curve for scored in scored_splits for curve in scored.curves()),
-        size_roc=tuple(curve for scored in of_scans for curve in scored.curves()),
+        roc=tuple(curve for scored in scored_splits for curve in scored.roc()),
+        size_roc=tuple(curve for scored in scored_splits for curve in scored.size_roc()),
         calibration=tuple(curve for scored in scored_splits for curve in scored.calibration()),
         mistakes=tuple(cell for scored in scored_splits for cell in scored.mistakes()),
         subgroups=subgroups,
@@ -234,6 +240,15 @@ def result_of(
 def _as_shown(evaluations: Evaluations, plan: Plan) -> Evaluations:
     """Call the scores of given masks a test, because nothing shows that the sites are new to whoever made them."""
     return {"test": evaluations["external"]} if plan.scores_masks and evaluations else evaluations
+
+
+def _without_partial(metrics: dict[str, float], coverage: Coverage, *, is_pooled: bool) -> dict[str, float]:
+    """Remove the validation metrics that some site has withheld. `is_pooled` says that the AUC is from histograms."""
+    whole = {name: value for name, value in metrics.items() if not coverage.withholding_mean(name)}
+    if is_pooled and AUC in metrics:
+        whole.pop(AUC, None)
+        whole |= {AUC: metrics[AUC]} if coverage.has_class("") else {}
+    return whole
 
 
 def _with_final_accuracy(metrics: dict[str, float], scores: Iterable[Score]) -> dict[str, float]:

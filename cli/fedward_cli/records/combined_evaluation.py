@@ -59,6 +59,9 @@ class CombinedEvaluation:
         self._beside_other_targets = classification.classes_beside_other_targets() if classification else []
         self._classes = roc.per_class(site.summaries.histograms for site in sites.values())
         self._noisy = noisy.pooled(site.summaries.noisy for site in sites.values())
+        self._scored_classes = len(self._classes or self._noisy.classes)
+        if classification and any(site.members for site in sites.values()):
+            self._scored_classes = len(classification.labels)  # a total has no histogram of a class that it lacks
         self._reported = {name for site in sites.values() for name in site.metrics}
 
     def scores(self) -> list[Score]:
@@ -217,7 +220,7 @@ class CombinedEvaluation:
     def _gain(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
         metric, label = split_name(name, self._regions)
         gains = [gain for part in parts if _is_usable(gain := part.summaries.gains.get(name, Moments()))]
-        if metric == AUC and len(gains) > 1:
+        if metric == AUC and (len(gains) > 1 or any(part.members for part in parts)):
             metric += OF_SITES
         by_site = {each: part.summaries.gains.get(name, Moments()) for each, part in self._sites.items()}
         lacking = () if site else tuple(each for each, own in by_site.items() if not _is_usable(own))
@@ -277,7 +280,7 @@ class CombinedEvaluation:
 
     @property
     def _has_several_classes(self) -> bool:
-        return len(self._classes or self._noisy.classes) > 1
+        return self._scored_classes > 1
 
     def _label(self, name: str) -> str:
         return name if self._has_several_classes else ""

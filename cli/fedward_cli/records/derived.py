@@ -63,6 +63,9 @@ def mean_of_classes(scores: Sequence[Score], are_exclusive: bool = False) -> Sco
         fields |= {"cases": None, "patients": max(score.patients or 0 for score in scores)}
     estimates = [Estimate(score.value, score.low, score.high) for score in scores]
     fields |= asdict(macro_average(estimates, are_exclusive=are_exclusive))
+    if digits := scores[0].digits:
+        fields |= {name: round(fields[name], digits) for name in ("value", "low", "high") if fields[name] is not None}
+        fields["cases"] = None
     errors = [score.binning_error for score in scores if score.binning_error is not None]
     fields["binning_error"] = fmean(errors) if len(errors) == len(scores) else None
     fields["error_bound"] = fmean(score.error_bound or 0 for score in scores) or None

@@ -66,7 +66,7 @@ def selective_sites(name: str, sites: Mapping[str, SiteEvaluation], regions: Seq
     measure = clinical_measure(name)
     if not measure:
         return [site for site, each in silent.items() if _may_select_score(name, each, regions)]
-    silent = {site: each for site, each in silent.items() if not _has_only_dice(each)}
+    silent = {site: each for site, each in silent.items() if not has_only_dice(each)}
     reporting = [each for each in sites.values() if each.has_score(name)]
     if measure in (PRECISION, FALSE_LESIONS) and any(_may_lack_label(each, name) for each in reporting):
         # At a site without the label, the number of patients with a false positive may decide about all scores.
@@ -108,9 +108,9 @@ def _may_select_score(name: str, site: SiteEvaluation, regions: Sequence[str]) -
     if measure not in (*MEASURES, *AUXILIARY):
         # The Dice without a channel leaves with the Dice, if enough patients have that channel.
         return not site.has_mean("dice")
-    if measure != "dice" and _has_only_dice(site):
+    if measure != "dice" and has_only_dice(site):
         return False
-    return not (region and _lacks_region(site, region, regions))
+    return not (region and lacks_region(site, region, regions))
 
 
 def _may_select_clinical_score(name: str, site: SiteEvaluation, regions: Sequence[str]) -> bool:
@@ -123,7 +123,7 @@ def _may_select_clinical_score(name: str, site: SiteEvaluation, regions: Sequenc
     return _may_select_score(dice, site, regions)
 
 
-def _lacks_region(site: SiteEvaluation, region: str, regions: Sequence[str]) -> bool:
+def lacks_region(site: SiteEvaluation, region: str, regions: Sequence[str]) -> bool:
     """Return whether a site's other scores show that none of its cases has a Dice of this region."""
     if site.has_mean(f"dice_{region}"):
         return False
@@ -142,7 +142,7 @@ def _has_same_regions_in_all_cases(site: SiteEvaluation, regions: Sequence[str])
     return math.isclose(dice.sum, fmean(each.sum for each in released))
 
 
-def _has_only_dice(site: SiteEvaluation) -> bool:
+def has_only_dice(site: SiteEvaluation) -> bool:
     """Return whether a site reports neither distances nor clinical scores, as if only some slices are annotated."""
     has_others = any(name.startswith("hd95") or clinical_measure(name) for name in site.scored)
     return site.has_mean("dice") and not has_others

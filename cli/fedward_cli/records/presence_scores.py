@@ -34,8 +34,8 @@ from fedward_protocol.scores.presence import (
 )
 from fedward_protocol.scores.region_metrics import TOO_LARGE
 
-_MEASURE_OF = {DICE_PRESENT: "dice", FALSE_ALARMS: "dice"} | {name: measure for measure, name in WHERE_PRESENT.items()}
-_MEASURE_OF |= {FOUND_HD95: "hd95", MISSED: "hd95"}
+MEASURE_OF = {DICE_PRESENT: "dice", FALSE_ALARMS: "dice"} | {name: measure for measure, name in WHERE_PRESENT.items()}
+MEASURE_OF |= {FOUND_HD95: "hd95", MISSED: "hd95"}
 """For each of these scores, the mixed one that a site sends in any case."""
 
 
@@ -64,14 +64,14 @@ def presence_scores(split: Split, sites: Mapping[str, SiteEvaluation], regions: 
 
     def scores(by_site: Mapping[str, _Sums], metric: str, region: str, label: str) -> Iterator[Score]:
         unknown = tuple(name for name in sites if name not in by_site)
-        if _may_leave_out(unknown, sites, name_of(_MEASURE_OF[metric], region), regions):
+        if _may_leave_out(unknown, sites, name_of(MEASURE_OF[metric], region), regions):
             yield from _score(by_site.values(), metric, split=split, label=label, mean_without=unknown)
         for name, sums in by_site.items():
             yield from _score([sums], metric, split=split, site=name, label=label)
 
     for region in (ALL_REGIONS, *regions) if has_scores_by_presence(regions) else ():
         known = {name: _known_at(site, region, regions) | _distances(site, region) for name, site in sites.items()}
-        for metric in _MEASURE_OF:
+        for metric in MEASURE_OF:
             by_site = {name: own[metric] for name, own in known.items() if metric in own}
             yield from scores(by_site, metric, region, label=region)
     if len(regions) > 1:
@@ -271,7 +271,7 @@ def _score(sites: Iterable[_Sums], metric: str, **fields: Any) -> Iterator[Score
     if total.squares > LARGEST or total.cases >= 2**64:  # trainers choose their sums
         return
     if all(part.is_by_patient for part in parts):
-        estimate = mean_interval(total, (0.0, math.inf if _MEASURE_OF[metric] == "hd95" else 1.0))
+        estimate = mean_interval(total, (0.0, math.inf if MEASURE_OF[metric] == "hd95" else 1.0))
         yield Score(metric=metric, **fields, **asdict(estimate), patients=total.patients, cases=total.cases)
     elif total.patients == total.cases:
         # A patient's cases are alike, so an interval over cases would be too narrow.

@@ -15,11 +15,13 @@ from fedward_cli.records.scores import (
     CalibrationCurve,
     Heterogeneity,
     MistakenCases,
+    PartialScore,
     RocCurve,
     Score,
     Split,
     SubgroupScore,
 )
+from fedward_cli.records.summed_test import SummedTest
 from fedward_protocol.classifier import show_choice
 from fedward_protocol.datasets.classes import ABSENT, PRESENT
 from fedward_protocol.datasets.traits import Trait
@@ -404,6 +406,10 @@ class Result(Record):
     """The errors, warnings and notes of a run that has ended, the gravest first; see `findings_of`."""
     scores: tuple[Score, ...] = ()
     """The scores of the final model, once the run has ended; see `scores_of`."""
+    partial_scores: tuple[PartialScore, ...] = Field((), exclude_if=lambda value: not value)
+    """The scores of several sites together that are missing from `scores`, because other sites have withheld them."""
+    summed_test: SummedTest | None = Field(None, exclude_if=lambda value: value is None)
+    """The secure sum of the tests; None if all tests have left in the clear."""
     has_derived_scores: bool = False
     """Whether `scores` already use the final model's decision rule, and include derived scores such as PPV."""
     heterogeneity: tuple[Heterogeneity, ...] = ()
@@ -436,6 +442,16 @@ class Result(Record):
     def lacks_test(self) -> bool:
         """Whether the job has ended before the test of some site arrived."""
         return any(problem.test == "missing" for problem in self.problems)
+
+    @property
+    def summed_sites(self) -> tuple[str, ...]:
+        """The sites whose tests have left only inside a secure sum, and beside it as rounded main scores."""
+        return self.summed_test.sites if self.summed_test else ()
+
+    @property
+    def tested_sites(self) -> set[str]:
+        """The sites that a test score covers. A member of a secure sum need not have a score of its own."""
+        return {score.site for score in self.scores if score.split != "validation"}.union(self.summed_sites)
 
     @property
     def only_tests(self) -> bool:

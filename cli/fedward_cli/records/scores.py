@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from typing import ClassVar, Literal
+
+from pydantic import Field
 
 from fedward_cli.records.files import Amount, Count, Value
 from fedward_protocol.records import Record
@@ -63,6 +66,15 @@ class Score(Record):
     """The sites that are missing from this mean: they evaluated the split, but did not send this score."""
     lesion_definition: Count | None = None
     """The `LESION_DEFINITION` of a lesion-wise score; None for that of version 0.9, and for all other scores."""
+    digits: Count | None = Field(None, exclude_if=lambda value: value is None)
+    """The decimal places to which a site has rounded a score that it sent beside the secure sum of the tests."""
+
+    @property
+    def known_digits(self) -> int | None:
+        """The decimal places that a rounded score has, or a mean of rounded sums; None for any other score."""
+        if self.error_bound and self.statistic in ("mean", "mean of sites"):
+            return max(1, math.floor(-math.log10(2 * self.error_bound) + 1e-9))
+        return self.digits
 
     @property
     def averages_within_patients(self) -> bool:
@@ -104,10 +116,22 @@ class SubgroupScore(Score):
     column: str
     subgroup: str
     sites: tuple[str, ...]
+    absent_sites: Count = 0
+    """How many of the `sites` have withheld the subgroup from a secure sum, which does not show their names."""
+
+
+class PartialScore(Score):
+    """A score of several `sites` together. It is no overall score, because the sites `withheld_by` have kept it."""
+
+    sites: tuple[str, ...]
+    withheld_by: tuple[str, ...]
 
 
 class MistakenCases(Record):
-    """A cell of a site's confusion matrix: its cases of the class `label` for which `called` was predicted."""
+    """A cell of a site's confusion matrix: its cases of the class `label` for which `called` was predicted.
+
+    The cells of a secure sum's total have no `site`.
+    """
 
     split: Split
     site: str

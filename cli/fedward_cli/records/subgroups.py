@@ -11,7 +11,7 @@ from typing import Any
 from fedward_cli.records.overall_figures import may_select_subgroups
 from fedward_cli.records.presence_scores import has_no_false_positive
 from fedward_cli.records.scores import ANY_LABEL, Split, SubgroupScore
-from fedward_cli.records.site_evaluation import SiteEvaluation
+from fedward_cli.records.site_evaluation import SiteEvaluation, site_names
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
@@ -62,8 +62,16 @@ def subgroup_scores(
                     drawn, absent = (released.get((column, group, metric), {}) for metric in BY_PRESENCE)
                     figures = _of_segmentation(name, by_site, drawn, absent, unmarked)
                 for fields in figures:
-                    yield SubgroupScore(split=split, column=column, subgroup=group, label=label, **fields)
-            yield from _of_healthy(released.get((column, group, HEALTHY_MARKED), {}), split, column, group)
+                    score = SubgroupScore(split=split, column=column, subgroup=group, label=label, **fields)
+                    yield _with_members(score, name, found[split])
+            healthy = _of_healthy(released.get((column, group, HEALTHY_MARKED), {}), split, column, group)
+            yield from (_with_members(score, HEALTHY_MARKED, found[split]) for score in healthy)
+
+
+def _with_members(score: SubgroupScore, name: str, parts: Mapping[str, SiteEvaluation]) -> SubgroupScore:
+    """Name the members in place of a total, and count those that have not added the sums of this `name`."""
+    absent = sum(parts[site].absent_from_subgroups.get((score.column, score.subgroup, name), 0) for site in score.sites)
+    return score.model_copy(update={"sites": site_names(parts, score.sites), "absent_sites": absent})
 
 
 def missing_subgroups(plan: Plan, scores: Sequence[SubgroupScore]) -> Iterator[str]:

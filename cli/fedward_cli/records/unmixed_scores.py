@@ -54,6 +54,8 @@ class UnmixedScores:
 
     def _holds(self, split: Split, site: str, label: str, *, has_no_negatives: bool = False) -> bool:
         if not site:
+            if any(score.digits for score in self._scores if score.split == split):
+                return False  # the members of a secure sum have no counts of their own
             sites = [name for name in self._sites if (split, name, "dice", label) in self._means]
             verdicts = [self._holds(split, name, label, has_no_negatives=has_no_negatives) for name in sites]
             return bool(sites) and all(verdicts)

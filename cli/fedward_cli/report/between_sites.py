@@ -72,7 +72,10 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
     """
     warnings = []
     for label in split.labels or [""]:
-        pooled, within = split.get("", AUC, label), split.get("", WITHIN_SITES, label)
+        pooled, within = split.pooled(AUC, label), split.pooled(WITHIN_SITES, label)
+        if split.summed:
+            warnings += _above_every_site(split, label)
+            continue
         sites = [matrix for site in split.sites if (matrix := split.matrices.get((site, label)))]
         if not _have_enough_patients(sites):
             continue
@@ -97,6 +100,21 @@ def recognises_hospitals(split: SplitScores) -> Finding | None:
         return None
     _, message, remedy = max(warnings)
     return Finding(code="HospitalRecognised", message=message, remedy=remedy)
+
+
+def _above_every_site(split: SplitScores, label: str) -> Iterator[tuple[float, str, str]]:
+    """Yield a warning if a summed test's AUC exceeds that of every site. The sum hides the sites' prevalences."""
+    pooled = split.pooled(AUC, label)
+    own = [score for site in split.sites if (score := split.get(site, AUC, label))]
+    if pooled is None or len(own) < 2:
+        return
+    best = max(own, key=lambda score: score.value)
+    if pooled.value - best.value >= _NOTABLE_DIFFERENCE:
+        message = (
+            f"The pooled {split.name(AUC, label)} ({split.term}) is {number(pooled.value, pooled)}, but no hospital's "
+            f"own is above {number(best.value, best)}. The model may recognise the hospital instead of the finding."
+        )
+        yield pooled.value - best.value, message, "Report the hospitals' AUCs, and test at an external site."
 
 
 def _have_enough_patients(sites: Sequence[Confusion]) -> bool:

@@ -8,8 +8,9 @@ from itertools import product, starmap
 
 from fedward_cli.records import Result, Score
 from fedward_cli.records.class_matrix import ClassMatrix, class_matrices
-from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, Confusion, Count
+from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, Confusion, Count, confusions
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
+from fedward_cli.records.site_evaluation import TOTAL
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.table import UNKNOWN, Figure, Table
@@ -48,7 +49,12 @@ def matrices_of(split: SplitScores, result: Result) -> list[ClassMatrix]:
     # A site that withheld everything has no scores, but its cases are missing too.
     expected = [site.name for site in result.sites_of(split.split)]
     sites = list(dict.fromkeys([*split.sites, *expected]))
-    return list(class_matrices(split.matrices, mistakes, split.labels, sites, result.decision_rule))
+    matrices = dict(split.matrices)
+    if (total := result.summed_test) and total.members and split.split == "test":
+        sites = [TOTAL, *(site for site in sites if site not in total.members)]
+        matrices |= {(TOTAL, label): each for (_, _, label), each in confusions(total.decisions).items()}
+        mistakes = [each.model_copy(update={"site": each.site or TOTAL}) for each in mistakes]
+    return list(class_matrices(matrices, mistakes, split.labels, sites, result.decision_rule))
 
 
 def _table(matrix: ClassMatrix, unit: str) -> Table:

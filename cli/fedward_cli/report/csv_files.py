@@ -27,7 +27,7 @@ def write_scores_by_run(path: Path, runs: Mapping[str, Sequence[Score]]) -> None
     rows = []
     for name, scores in runs.items():
         for score in scores:
-            values = score.model_dump()
+            values = dict(score)
             if score.mean_without:
                 values["mean_without"] = str(score.mean_without)  # the released format, which programs parse
             rows.append((name, *values.values()))

@@ -6,12 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from fedward_cli.folders.fold_tests import read_fold_test
 from fedward_cli.records import Score, scores_of
-from fedward_cli.records.combined_evaluation import CombinedEvaluation
 from fedward_cli.records.derived import WITHIN_SITES
-from fedward_cli.records.metrics import means
 from fedward_cli.records.overall_figures import has_overall_figure
-from fedward_cli.records.scan_scores import ScanScores
 from fedward_cli.records.site_evaluation import SiteEvaluation
+from fedward_cli.records.split_results import SplitResults, part_of_test
 from fedward_cli.report import wording
 from fedward_cli.report.paired.partition import LIMITS, FoldRun, NoPartitionError, Partition
 from fedward_cli.report.scoreboard import OF_PATIENTS, scoreboard
@@ -20,7 +18,6 @@ from fedward_cli.report.settings import settings_of
 from fedward_cli.report.site_classes import SiteClasses, scored_classes
 from fedward_cli.report.table import Table
 from fedward_protocol.scores.estimates.histograms import Histogram
-from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.text import listed
 
 ALL_FOLDS = "all folds"
@@ -44,8 +41,16 @@ class JoinedFolds:
         }
         self._parts = {name: part for parts in by_site.values() for name, part in parts.items()}
         groups = {"": self._parts} | by_site
-        self.scores = tuple(score for site, parts in groups.items() for score in self._joined(site, parts))
-        self._board = scoreboard(self._result.model_copy(update={"scores": self.scores})) if self.scores else []
+        joined = {site: self._joined(parts) for site, parts in groups.items()}
+        self.scores = tuple(
+            score.model_copy(update={"site": site})
+            for site, each in joined.items()
+            for score in (*each.scores, *each.of_scans)
+            if not score.site
+        )
+        self.partial_scores = tuple(joined[""].partial)
+        fields = {"scores": self.scores, "partial_scores": self.partial_scores}
+        self._board = scoreboard(self._result.model_copy(update=fields))[:1] if any(fields.values()) else []
         self.heading = f"Cross-validation: pooled test results of all {len(partition.runs)} folds"
 
     def table(self) -> Table:
@@ -56,7 +61,8 @@ class JoinedFolds:
         """Return `table`, then those of any metrics that count patients, and of a segmentation's answers for scans."""
         of_patients = self._table(OF_PATIENTS, is_apart=True)
         of_scans = table_of([score for score in self.scores if self._result.is_of_scans(score) and not score.site])
-        return [table for table in (self.table(), of_patients, of_scans) if table.rows]
+        partial = [board.of_some_sites() for board in self._board]
+        return [table for table in (self.table(), of_patients, of_scans, *partial) if table.rows]
 
     def _table(self, heading: str, *, is_apart: bool) -> Table:
         rows: list[tuple[str, Score | None]] = []
@@ -116,16 +122,14 @@ class JoinedFolds:
             )
         yield LIMITS
 
-    def _joined(self, site: str, parts: Mapping[str, SiteEvaluation]) -> Iterator[Score]:
+    def _joined(self, parts: Mapping[str, SiteEvaluation]) -> SplitResults:
         rule = self._result.decision_rule
         if rule:  # the sites have counted each fold's decisions at that model's own thresholds
             targets = tuple(each.model_copy(update={"threshold": None}) for each in rule.targets)
             rule = rule.model_copy(update={"targets": targets})
-        combined = CombinedEvaluation("test", parts, self._result.regions, rule)
-        answers = ScanScores("test", parts, None, has_patients=self._result.counted == "patient")
-        for score in (*combined.scores(), *answers.scores()):
-            if not score.site:
-                yield score.model_copy(update={"site": site})
+        return SplitResults(
+            "test", parts, self._result.regions, rule, None, has_patients=self._result.counted == "patient"
+        )
 
     def _without_overall_figure(self) -> list[str]:
         released = {name for part in self._parts.values() for name in part.scored}
@@ -166,8 +170,7 @@ def _released(run: FoldRun, site: str) -> SiteEvaluation:
     test = read_fold_test(run.folder, run.result, site)
     if test is None:
         raise NoPartitionError(f"the test of {site} is missing from {run.folder.run}; fetch or train {run.fold} again")
-    may_withhold = any(each.may_withhold_in_test(test.metrics) for each in run.result.sites if each.name == site)
-    return SiteEvaluation(means(test.metrics), Summaries.read(test.summaries), may_withhold=may_withhold)
+    return part_of_test(next(each for each in run.result.sites if each.name == site), test)
 
 
 def _given_fields(run: FoldRun) -> dict[str, object]:

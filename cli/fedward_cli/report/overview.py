@@ -28,8 +28,7 @@ def by_hospital(split: SplitScores) -> Table:
     rows = []
     for site in split.sites:
         scores = [split.compared(site, *column) for column in columns]
-        size = next((wording.size(score) for score in scores if score), UNKNOWN)
-        rows.append([site, size, *map(_value, scores), wording.figure(gains.get(site))])
+        rows.append([site, split.size(site, scores), *map(_value, scores), wording.figure(gains.get(site))])
     titles = [split.compared_name(*column) if split.shared_classes else split.title(column[0]) for column in columns]
     return Table(["site", "scored on", *titles, "vs. alone"], rows).without_empty_columns()
 

@@ -52,7 +52,8 @@ class PatientTables:
     Attributes:
         overall: those of all hospitals together, with a column for each split.
         by_site: the same rows for each hospital; empty if there is only one.
-        counts: a row for each known number, as `patients.csv` has it.
+        counts: a row for each known number, as `patients.csv` has it. With a secure sum, a row without a site
+            counts all hospitals together.
     """
 
     overall: Table
@@ -79,7 +80,9 @@ def patient_tables(run: Run, board: list[SplitScores]) -> PatientTables | None:
     by_split: dict[str, dict[str, _Counts]] = {}
     for split, sizes in split_sizes(result, board).items():
         by_split[split] = {site: _counts(result, site, split, size, released[site]) for site, size in sizes.items()}
+    totals = {split: _total(result, split, sites) for split, sites in by_split.items()}
     everyone = [counts for sites in by_split.values() for counts in sites.values()]
+    everyone += filter(None, totals.values())
     known = {row for counts in everyone for row, number in counts.items() if number is not None}
     if not (known - {_ALL} or any(released.values())):
         return None
@@ -89,7 +92,10 @@ def patient_tables(run: Run, board: list[SplitScores]) -> PatientTables | None:
         rows = [row for row in rows if not row.is_label]
 
     terms = [column_name(split, result) for split in by_split]
-    overall = [[_name(row, result), *(_cell(row, list(sites.values())) for sites in by_split.values())] for row in rows]
+    overall = []
+    for row in rows:
+        cells = [_cell(row, _parts(row, sites, totals[split], result)) for split, sites in by_split.items()]
+        overall.append([_name(row, result), *cells])
     by_site = []
     for site in result.sites if len(result.sites) > 1 else ():
         for row in rows:
@@ -99,13 +105,40 @@ def patient_tables(run: Run, board: list[SplitScores]) -> PatientTables | None:
         overall=Table(["number (%)", *terms], overall),
         by_site=Table(["number (%)", *terms], by_site),
         notes=list(_notes(result, by_split, rows, released)),
-        counts=list(_known_counts(by_split)),
+        counts=[*_known_counts(by_split), *_known_counts(_overall_counts(by_split, totals, result))],
     )
+
+
+def _total(result: Result, split: str, sites: Mapping[str, _Counts]) -> _Counts:
+    """Return the counts of a secure sum's members together; nothing unless all of them belong to the split."""
+    total = result.summed_test
+    if total is None or not set(total.members) <= sites.keys():
+        return {}
+    own = [each for each in total.patients if each.split == split]
+    return {_Row(each.column, each.value, each.is_class): each.patients for each in own}
+
+
+def _parts(row: _Row, sites: Mapping[str, _Counts], total: _Counts, result: Result) -> list[_Counts]:
+    """Return the counts that add up to a row: those of the sites, or the total in place of its members."""
+    if row not in total or _ALL not in total or result.summed_test is None:
+        return list(sites.values())
+    return [total, *(counts for site, counts in sites.items() if site not in result.summed_test.members)]
+
+
+def _overall_counts(by_split: _BySplit, totals: Mapping[str, _Counts], result: Result) -> _BySplit:
+    """Return the counts of all sites together, under no site's name, for each row that a total helps to complete."""
+    overall: dict[str, _Counts] = {split: {} for split in totals}
+    for split, total in totals.items():
+        for row in total:
+            numbers = [counts.get(row) for counts in _parts(row, by_split[split], total, result)]
+            overall[split][row] = None if None in numbers else sum(filter(None, numbers))
+    return {split: {"": counts} for split, counts in overall.items()}
 
 
 def _released(run: Run, site: SiteResult) -> Sequence[PatientCount]:
     """Return a site's counts. A local run's folder also has those that secure aggregation hides from the hub."""
-    if run.plan is None or not run.plan.aggregation.is_secure:
+    # The total of a secure sum, minus these counts, would be another member's few patients.
+    if run.plan is None or not run.plan.aggregation.is_secure or site.name in run.result.summed_sites:
         return site.patients
     try:
         counts = ReleasedCounts(run.files.gateway(site.name)).of_job(run.plan.job.uid)
@@ -224,6 +257,12 @@ def _notes(
     everyone = [counts for sites in by_split.values() for counts in sites.values()]
     if all(counts.get(row) is not None for counts in everyone for row in rows):
         return
+    if result.summed_sites:
+        yield (
+            f"The numbers of training and test patients of {listed(result.summed_sites)} leave only in a secure sum, "
+            "except for the size of each test. The sum has no classes of training patients, and no subgroups."
+        )
+    released = {site: counts for site, counts in released.items() if counts or site not in result.summed_sites}
     yield 'A dash is an unknown number, and "at least" leaves out the hospitals that have not sent theirs.'
     if silent := [site for site, counts in released.items() if not counts]:
         yield (
@@ -237,5 +276,6 @@ def _notes(
             "patients than its minCases, also by subtraction."
         )
     is_secure = result.network is not None and result.network.is_secure
-    if is_secure and any(counts[_ALL] is None for counts in by_split.get("training", {}).values()):
+    unsummed = [counts for site, counts in by_split.get("training", {}).items() if site not in result.summed_sites]
+    if is_secure and any(counts[_ALL] is None for counts in unsummed):
         yield "With secure aggregation, the numbers of training patients stay at the hospitals."

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from functools import cached_property
 
 from fedward_cli.records import SPLITS, Result, Score, Split, scores_of
@@ -12,7 +12,7 @@ from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, confusions
 from fedward_cli.records.derived import has_exclusive_classes, mean_of_classes
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, ScoreOfCases, ScoreOfPatients
-from fedward_cli.report import presence, wording
+from fedward_cli.report import partial, presence, wording
 from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_cli.report.wording import MIXED, figure, title, unmixed
 from fedward_protocol.datasets.traits import Trait
@@ -39,6 +39,8 @@ class SplitScores:
         metrics: The metrics' names, the most relevant first. `presence` explains those of a segmentation.
         clinical: The clinical scores of a built-in segmentation, which are the last of `metrics`.
         main: The (metric, label) that the report leads with, or the most relevant metric if this split lacks that one.
+        summed: The sites whose tests have left in a secure sum, so that they have only rounded main scores.
+        partial: The scores of several sites together that other sites have withheld.
         matrices: A classifier's confusion matrices, by site and label.
     """
 
@@ -53,7 +55,10 @@ class SplitScores:
         )
         scores = [presence.as_shown(score, result) for score in presence.without_rates_of_the_ill(scores, result)]
         self._all = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
-        self.sites = list(dict.fromkeys(site for site, _, _ in self._all if site))
+        tested = result.sites_of(split) if split != "validation" else ()
+        self.summed = [site.name for site in tested if site.name in result.summed_sites]
+        self.sites = list(dict.fromkeys([*self.summed, *(site for site, _, _ in self._all if site)]))
+        self.partial = [presence.as_shown(score, result) for score in result.partial_scores if score.split == split]
         self._scores = {key: score for key, score in self._all.items() if self._is_shown(score)}
         self._gains = _without_second_names([each for each in scores if each.statistic == "gain"])
         self.matrices = {(site, label): each for (_, site, label), each in confusions(scores).items()}
@@ -61,6 +66,7 @@ class SplitScores:
         if self.get("", *chosen) is None and self.get("", MIXED.get(chosen[0], ""), chosen[1]):
             chosen = (MIXED[chosen[0]], chosen[1])
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
+        reported = reported or {chosen[0]}  # all scores can be partial, or withheld
         shown = reported.difference(auxiliary_among(reported) if result.regions else _CALIBRATION if result.roc else ())
         if result.regions and self.is_healthy(""):
             shown &= {FALSE_ALARMS, FALSE_LESIONS}
@@ -69,7 +75,10 @@ class SplitScores:
         self.clinical = [metric for metric in clinical if result.regions and metric in shown]
         self.metrics = [*by_relevance((shown or reported).difference(self.clinical), chosen[0]), *self.clinical]
         self._is_chosen = self.get("", *chosen) is not None
-        self.main = chosen if self._is_chosen else (self.metrics[0], "")
+        # Another metric must not become the headline because sites have withheld the main one.
+        self._is_withheld = not self._is_chosen and partial.has_figure([*scores, *self.partial], *chosen)
+        is_at_a_site = any(self.get(site, *chosen) for site in self.sites)
+        self.main = chosen if self._is_chosen or is_at_a_site else (self.metrics[0], "")
 
     def _is_shown(self, score: Score) -> bool:
         """Return False for a segmentation's score that would mislead. `tables/scores.csv` still has it."""
@@ -95,6 +104,12 @@ class SplitScores:
         """Return a score as `get` does, even if this split's own tables leave it out."""
         return self._all.get((site, metric, label)) or self.get(site, metric, label)
 
+    def pooled(self, metric: str, label: str = "") -> Score | None:
+        """Return the overall score, or else that of the sites which have released it. It may only cause a warning."""
+        key = (metric, label)
+        of_some = (each for each in self.partial if (each.metric, each.label) == key and each.statistic != "gain")
+        return self.get("", metric, label) or next(of_some, None)
+
     def mixed(self, site: str, metric: str, label: str = "") -> Score | None:
         """Return a score with the false positives in it, as the sites send it, even if no table shows it."""
         return self.find(site, MIXED.get(metric, ""), label) or self.find(site, metric, label)
@@ -116,6 +131,9 @@ class SplitScores:
         is_exact_mean = score.metric in MEASURES and score.statistic == "mean" and score.patients
         if has_healthy and (score.metric == FALSE_ALARMS or is_exact_mean):
             return presence.basis(score, self._result)
+        if score.statistic == "mean of classes" and self.may_withhold and self._result.decision_rule:
+            scored = sum(bool(self.get(score.site, AUC, label)) for label in self.labels)
+            return wording.basis(score) + partial.of_classes(scored, len(self._result.decision_rule.labels))
         return wording.basis(score)
 
     def cell(self, score: Score | None) -> str:
@@ -186,7 +204,26 @@ class SplitScores:
     @property
     def headline(self) -> Score | None:
         """The main score over all sites; None if the job names no metric and reports no known measure of quality."""
+        if self._is_withheld:
+            return None
         return self.get("", *self.main) if self._is_chosen or is_quality(self.main[0]) else None
+
+    @property
+    def why_no_headline(self) -> str:
+        """A sentence that says that the main score exists only for some sites; empty otherwise."""
+        return partial.no_headline(self.term, self.name(*self.main)) if self._is_withheld else ""
+
+    def size(self, site: str, scores: Iterable[Score | None]) -> str:
+        """Return whom a site's scores cover. Rounded scores have no counts, so the whole test stands in."""
+        if site in self.summed:
+            patients = partial.tested_patients(self._result, site)
+            return wording.count(patients, self._result.counted) if patients else UNKNOWN
+        return next((wording.size(score) for score in scores if score), UNKNOWN)
+
+    def of_some_sites(self) -> Table:
+        """Return a row for each partial score of the metrics that the split's tables show."""
+        shown = [score for score in self.partial if self._is_shown(score) and partial.is_tabulated(score, self.partial)]
+        return partial.table(shown, self.name)
 
     @property
     def selection(self) -> str:
@@ -291,8 +328,7 @@ class SplitScores:
         rows = []
         for site in self.sites:
             scores = [self.compared(site, *column) for column in columns]
-            size = next((wording.size(score) for score in scores if score), UNKNOWN)
-            rows.append([site, size, *map(self.cell, scores)])
+            rows.append([site, self.size(site, scores), *map(self.cell, scores)])
         header = ["site", "scored on", *(self.compared_name(*column) for column in columns)]
         return Table(header, rows).without_empty_columns()
 
@@ -370,7 +406,7 @@ class SplitScores:
         if any(score.has_noise for score in self.overall):
             reason = "with noise, only a few labels with enough patients are scored, and only on the test set"
             return (f"no score for {', '.join(missing)}: {reason}", "") if len(self._result.regions) > 1 else None
-        if not scored:
+        if not scored and not self.summed:
             return ("no score for single labels", "raise evaluation.maxMetrics, unless minCases withholds them")
         return f"no score for {', '.join(missing)}: found in no {self.term} case, or in fewer than minCases", ""
 
@@ -386,16 +422,16 @@ class SplitScores:
 
     def gains(self) -> list[Score]:
         """Return the gains over training alone in the most relevant metric: first for all sites, then for each site."""
-        own = [
-            score for score in self._gains if score.site and not (self._result.regions and score.metric == FALSE_ALARMS)
-        ]
-        names = {(score.metric, score.label) for score in own}
+        own = [score for score in self._gains if not (self._result.regions and score.metric == FALSE_ALARMS)]
+        # The members of a secure sum need not have a gain of their own.
+        own = [score for score in own if score.site or self.summed]
+        names = {(score.metric.removesuffix(OF_SITES), score.label) for score in own}
         if not names:
             return []
         metric, label = self.main if self.main in names else (by_relevance(name for name, _ in names)[0], "")
         found = [each for each in self._gains if (each.metric.removesuffix(OF_SITES), each.label) == (metric, label)]
         sites = [score for score in found if score.site]
-        return found if len(sites) > 1 else sites
+        return found if len(sites) > 1 or self.summed else sites
 
     def false_positive_gain(self, gain: Score) -> Score | None:
         """Return the difference in the false-positive rate that belongs beside a gain in the Dice, if there is one."""
@@ -417,7 +453,7 @@ class SplitScores:
             alone = self.alone(gain)
             both = [alone, UNKNOWN if alone == UNKNOWN else _value(self._federated(gain))]
             everyone = "mean within sites" if gain.metric.endswith(OF_SITES) else ALL_SITES
-            patients = Figure(str(gain.patients), value=gain.patients)
+            patients = Figure(str(gain.patients), value=gain.patients) if gain.patients else UNKNOWN
             rows.append([gain.site or everyone, patients, *both, figure(gain), self.verdict(gain)])
         difference = f"difference in {self.name(gains[-1].metric, gains[-1].label)}" if gains else ""
         header = ["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"]
@@ -474,6 +510,9 @@ def scoreboard(result: Result) -> list[SplitScores]:
     if result.case_noun == "patient":
         scores = [ScoreOfPatients(**dict(score)) for score in scores]
     measured = {score.split for score in scores if (score.site or score.has_noise) and score.statistic != "gain"}
+    measured |= {score.split for score in result.partial_scores}
+    if result.summed_test and result.summed_test.members:
+        measured.add("test")
     return [
         SplitScores(split, [score for score in scores if score.split == split], result)
         for split in SPLITS

@@ -19,13 +19,16 @@ from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.subgroups import difference_of
 from fedward_cli.report.wording import curve_cases
 
+_SCORE_COLUMNS = [name for name in Score.model_fields if name != "digits"]
+"""Released columns keep their places, so `digits` comes last."""
+
 
 def write_tables(report: Report) -> None:
     """Write `scores.csv`, `sites.csv`, `rounds.csv`, and where they apply `roc.csv` and `calibration.csv`."""
     run, result = report.run, report.sized_result
     folder = run.folder / TABLES
     folder.mkdir(exist_ok=True)
-    write_csv(folder / "scores.csv", (*Score.model_fields, "alone"), _scores(result, report.board))
+    write_csv(folder / "scores.csv", (*_SCORE_COLUMNS, "alone", "digits"), _scores(result, report.board))
     fields = [name for name in SiteResult.model_fields if name not in ("metrics", "unsuitable_scans", "patients")]
     # Released columns keep their places, so these come last, in the order in which they were added.
     added = ["traits", "validation_fold", "test_overlap", "is_held_out_set"]
@@ -62,13 +65,13 @@ def _scores(result: Result, board: Sequence[SplitScores]) -> Iterator[tuple[obje
         alone = None
         if score.statistic == "gain" and score.split in splits:
             alone = splits[score.split].value_alone(as_shown(score, result))
-        yield *score.model_dump().values(), alone
+        yield *(getattr(score, name) for name in _SCORE_COLUMNS), alone, score.digits
     if result.decision_rule and (classes := result.decision_rule.unordered_classes):
         labels = dict(zip((SPECIFICITY, SENSITIVITY), classes, strict=True))
         for score in scores_of(result):
             if score.metric in labels:
                 of_class = score.model_copy(update={"metric": SENSITIVITY, "label": labels[score.metric]})
-                yield *of_class.model_dump().values(), None
+                yield *(getattr(of_class, name) for name in _SCORE_COLUMNS), None, None
 
 
 def _write_subgroups(path: Path, result: Result) -> None:
@@ -76,13 +79,16 @@ def _write_subgroups(path: Path, result: Result) -> None:
     fields.remove("site")
     fields.remove("mean_without")
     fields.remove("lesion_definition")
+    fields.remove("digits")
+    fields.remove("absent_sites")
     rows = []
     for score in result.subgroups:
         found = difference_of(score, result)
         compared = (found.reference, *astuple(found.estimate)) if found else (None,) * 4
-        rows.append([*(getattr(score, name) for name in fields), *compared])
+        rows.append([*(getattr(score, name) for name in fields), *compared, score.absent_sites])
     if rows:
-        write_csv(path, [*fields, "reference", "difference", "difference_low", "difference_high"], rows)
+        added = ["reference", "difference", "difference_low", "difference_high", "absent_sites"]
+        write_csv(path, [*fields, *added], rows)
     else:
         path.unlink(missing_ok=True)
 

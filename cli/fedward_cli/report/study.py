@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.records import Result, SiteResult, Split
+from fedward_cli.report.partial import tested_patients
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Figure, Table
 from fedward_cli.report.wording import plural, split_term
@@ -124,6 +125,8 @@ def split_sizes(result: Result, board: list[SplitScores]) -> dict[str, dict[str,
         scores = scored.get(split)
         present = [site for site in sites if not is_left_out(site, result) or (scores and site.name in scores.sites)]
         columns[split] = {site.name: _held_out(site, scores, split) for site in present}
+        for site in scores.summed if scores else ():
+            columns[split][site] = _of_patients(tested_patients(result, site), [site], result)
     return {name: groups for name, groups in columns.items() if groups}
 
 
@@ -140,8 +143,26 @@ def _flow(result: Result, board: list[SplitScores]) -> Table:
         rows.append([site.name, _unusable(site.skipped_cases), *cells])
     if len(rows) > 1:
         skipped = sum(site.skipped_cases for site in result.sites)
-        rows.append([ALL_SITES, _unusable(skipped), *(_total(list(each.values())) for each in columns.values())])
+        totals = [_total(_with_sum(split, sizes, result)) for split, sizes in split_sizes(result, board).items()]
+        rows.append([ALL_SITES, _unusable(skipped), *totals])
     return Table(["site", "excluded as unusable", *columns], rows)
+
+
+def _with_sum(split: str, sizes: Mapping[str, SplitSize], result: Result) -> list[SplitSize]:
+    """Return the sizes of a split's sites, with the total of a secure sum in place of members of unknown size."""
+    total = result.summed_test
+    if total is None or not set(total.members) <= sizes.keys():
+        return list(sizes.values())
+    patients = next((each.patients for each in total.patients if (each.split, each.column) == (split, "")), None)
+    if not patients or all(sizes[site].cases or sizes[site].patients for site in total.members):
+        return list(sizes.values())
+    others = [size for site, size in sizes.items() if site not in total.members]
+    return [_of_patients(patients, total.members, result), *others]
+
+
+def _of_patients(patients: int | None, sites: Sequence[str], result: Result) -> SplitSize:
+    are_cases = set(sites) <= set(result.sites_with(Trait.PATIENTS_UNDECLARED))
+    return SplitSize(cases=patients) if are_cases else SplitSize(patients=patients)
 
 
 def _unusable(cases: int) -> str:

@@ -114,10 +114,11 @@ def _table(rows: Sequence[_Row], main: str, sites: int, result: Result) -> Table
     lines = []
     for row in rows:
         first = next(iter(row.values()))
-        released = {site for score in row.values() for site in score.sites}
+        released = len({site for score in row.values() for site in score.sites})
+        released -= max(score.absent_sites for score in row.values())
         figures = [wording.figure(row.get(metric)) for metric in metrics]
         size = _size(row, result)
-        of_sites = Figure(f"{len(released)} of {sites}", value=len(released), all=sites)
+        of_sites = Figure(f"{released} of {sites}", value=released, all=sites)
         lines.append([_name(first), _class(first, result), size, of_sites, *figures])
     titles = [wording.title_in(metric, result) for metric in metrics]
     return Table(["subgroup", "class", f"{result.counted}s", "sites", *titles], lines).without_empty_columns()
@@ -181,7 +182,12 @@ def _notes(scores: Sequence[SubgroupScore], sites: int) -> Iterator[str]:
             f"Values marked {wording.APPROXIMATELY} are interpolated between the fixed thresholds of noisy counts. "
             f"That adds an error of at most {wording.bound(bound)}, which the CIs do not include."
         )
-    if any(len(score.sites) < sites for score in scores):
+    if any(score.absent_sites for score in scores):
+        yield (
+            "Some subgroups are partial, because sites have kept them out of the secure sum. The sum shows only how "
+            "many sites that are, and with several regions their results can be the reason."
+        )
+    if any(len(score.sites) - score.absent_sites < sites for score in scores):
         yield (
             "Some figures leave out sites that have too few such patients or do not release the column. The groups "
             "then come from different hospitals, and the patients who are left out may fare worse."

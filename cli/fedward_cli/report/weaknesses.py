@@ -184,6 +184,11 @@ def _unlearnt_classes(split: SplitScores) -> str:
     if only := split.matrices.get(("", "")):
         negative, positive = split.two_classes
         sides = {f"the class {positive}": only.sensitivity, f"the class {negative}": only.specificity}
+    for label in split.labels or [""]:
+        if ("", label) not in split.matrices:  # sites have withheld the class, but the others can still do poorly
+            name = split.label_name(label) or f"the class {split.two_classes[1]}"
+            own = (split.matrices.get((site, label), Confusion()).sensitivity for site in split.sites)
+            sides |= {name + _at_site(score): score for score in own if score}
     judged = {name: score for name, score in sides.items() if score and _has_enough_patients(score)}
     poor = [f"{name} ({_found(score)})" for name, score in judged.items() if score.value < _LEARNT]
     if not poor:

@@ -227,9 +227,10 @@ def number(value: float, score: Score) -> Figure:
     """Format a value with the digits that suit the metric and magnitude of `score`, and with a sign for a gain."""
     sign = "+" if score.statistic == "gain" else ""
     size = max(abs(each or 0) for each in (score.value, score.low, score.high))
-    if size >= 1e6 or 0 < size < 0.002:
+    if size >= 1e6 or (0 < size < 0.002 and not score.known_digits):
         return Figure.of(f"{value:{sign}.2g}")
     digits = 1 if size >= 100 else digits_of(unmixed(score.metric))
+    digits = min(digits, score.known_digits or digits)
     return Figure.of(f"{value:{sign}.{digits}f}")
 
 
@@ -241,13 +242,13 @@ def size(score: Score, counted: str = "") -> Figure:
     """Return a score's sample size as text, such as "12 patients"."""
     # A pooled sensitivity also has its patients, but counts each case.
     if score.patients and not (score.statistic == "pooled" and score.cases):
-        size = _count(score.patients, counted or score.counted)
+        size = count(score.patients, counted or score.counted)
         return size.extended(f"about {size}", "approximate") if score.has_noise else size
-    return _count(score.cases, score.case_noun) if score.cases else Figure("unknown")
+    return count(score.cases, score.case_noun) if score.cases else Figure("unknown")
 
 
-def _count(count: int, noun: str) -> Figure:
-    return Figure(plural(count, noun), f"{noun}s", value=count)
+def count(value: int, noun: str) -> Figure:
+    return Figure(plural(value, noun), f"{noun}s", value=value)
 
 
 def basis(score: Score, stratum: str = "site") -> str:
@@ -263,6 +264,8 @@ def basis(score: Score, stratum: str = "site") -> str:
 
 def _formation(score: Score, stratum: str) -> str:
     compared = f"{score.case_noun}s compared within each {stratum}"
+    if score.digits:
+        return "rounded at the site"
     if score.statistic == "within sites":
         return f"{compared}, {size(score)}{', with noise' if score.has_noise else ''}"
     if score.statistic == "mean of classes" and score.metric == WITHIN_SITES:

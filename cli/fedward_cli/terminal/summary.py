@@ -10,7 +10,7 @@ from fedward_cli.errors import printable
 from fedward_cli.records import REPORT, Result, Score
 from fedward_cli.records.confusion import PREDICTIVE_VALUES, SENSITIVITY
 from fedward_cli.records.derived import BALANCED_ACCURACY, WITHIN_SITES
-from fedward_cli.report import screening, wording
+from fedward_cli.report import partial, screening, wording
 from fedward_cli.report.content import Report
 from fedward_cli.report.overview import STEPS_ALONE
 from fedward_cli.report.paired.tables import summary_lines
@@ -180,8 +180,7 @@ def _by_site(split: SplitScores, result: Result) -> Table:
         # A gain covers all of the site's classes, so the score beside it must too.
         score = split.get(site, *first) if gains else split.compared(site, *first)
         further = [split.get(site, *column) for column in others]
-        size = next((wording.size(each) for each in (score, *further) if each), UNKNOWN)
-        row = [site, trained.get(site, UNKNOWN), size]
+        row = [site, trained.get(site, UNKNOWN), split.size(site, [score, *further])]
         if score and (gain := gains.get(site)):
             row += [wording.number(score.value, score), split.alone(gain), wording.figure(gain)]
         else:
@@ -237,9 +236,19 @@ def _result(split: SplitScores, result: Result) -> Iterator[str | Table]:
     if of_patients := [score for score in others if split.is_apart(score.metric)]:
         yield "  Averaged within each patient:"
         yield from _metrics(split, of_patients)
+    yield from _partial(split)
     if gains := split.gains():
         yield _gain(split, gains[0])
         yield f"  {STEPS_ALONE}"
+
+
+def _partial(split: SplitScores) -> Iterator[str]:
+    """Yield the main score of the sites that have released it, if it has no overall figure. The report has more."""
+    if split.why_no_headline:
+        yield f"  {split.why_no_headline}"
+    scores = [score for score in split.partial if score.metric == split.main[0] and score.statistic != "gain"]
+    for score in [score for score in scores if not score.label] or scores[:_MAX_LABELS]:
+        yield f"  {split.name(score.metric, score.label)} {wording.figure(score)}, {partial.whose(score)}"
 
 
 def _by_label(split: SplitScores, metric: str, result: Result) -> str:

@@ -102,16 +102,12 @@ def _without_expected_gap(run: Trained, runs: Sequence[Trained]) -> Trained:
 
 def _is_tested_in_other_folds(run: Trained, runs: Sequence[Trained]) -> bool:
     """Return whether the sites without a test score in this fold have all of their test patients in other folds."""
-    unscored = {site.name for site in run.result.sites} - _tested_sites(run)
+    unscored = {site.name for site in run.result.sites} - run.result.tested_sites
     if any(case.site in unscored for case in held_out_cases(run).values()):
         # The fold has tested patients there, and their scores were withheld.
         return False
     folds = [each for each in runs if (each.variant, each.result.seed) == (run.variant, run.result.seed)]
-    return not unscored.difference(*map(_tested_sites, folds))
-
-
-def _tested_sites(run: Trained) -> set[str]:
-    return {score.site for score in run.result.scores if score.split != "validation"}
+    return not unscored.difference(*(each.result.tested_sites for each in folds))
 
 
 def _add(causes: list[_Cause], finding: Finding, run: Trained) -> None:

@@ -121,6 +121,7 @@ def _gaps_in_scores(result: Result) -> Iterator[str]:
     splits: dict[str, list[str]] = {}
     for split in ("validation", "test"):
         scored = {score.site for score in scores if score.split == split}
+        scored.update(result.summed_sites if split == "test" else ())
         if scored and (unscored := [site for site in result.unfitted_sites if site not in scored]):
             splits.setdefault(listed(unscored), []).append(split)
     yield from (f"The {' and '.join(names)} scores leave out {sites}." for sites, names in splits.items())

@@ -42,13 +42,15 @@ def test_each_patient_counts_once_whatever_the_sizes_of_the_folds(tmp_path):
     assert not warnings(comparison)
 
 
-def test_the_auc_is_that_of_all_folds_predictions_and_a_withheld_fold_is_named(tmp_path):
+def test_an_auc_that_lacks_a_withheld_fold_is_that_of_the_other_folds_and_no_overall_one(tmp_path):
     drawn = [predictions(20, 30, 0), predictions(25, 25, 0.5), predictions(2, 40, 0)]
     tests = [{"north": classified(*each, min_cases=3)} for each in drawn]
     comparison = RunComparison([job(tmp_path / str(at), at, each, count=3) for at, each in enumerate(tests, 1)])
 
-    (auc,) = (each for each in comparison.folds.scores if (each.metric, each.site) == ("auc", ""))
+    (auc,) = (each for each in comparison.folds.partial_scores if each.metric == "auc")
     assert (auc.value, auc.cases) == (pytest.approx(roc_auc_score(*np.hstack(drawn[:2])), abs=0.02), 100)
+    assert not comparison.folds.scores
+    assert "north in fold 3" in str(comparison.folds.tables()[-1])
     assert "north in fold 3" in warnings(comparison)
 
 

@@ -177,7 +177,7 @@ def test_a_site_that_lacks_a_metric_is_named_with_all_that_it_lacks(tmp_path):
     [
         (["MayWithholdScores"], 5, set()),
         (["MayWithholdScores"], 0, {"validation"}),
-        (["MayWithholdScores", "TestTooSmall"], 5, {"test"}),
+        (["MayWithholdScores", "TestTooSmall"], 5, set()),
         ([], 5, {"validation", "test"}),
     ],
 )
