@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from fedward_cli.records.combined_evaluation import CombinedEvaluation
-from fedward_cli.records.derived import WITHIN_SITES
+from fedward_cli.records.derived import WITHIN_SITES, mean_of_classes
 from fedward_cli.records.metrics import means
 from fedward_cli.records.partial_scores import Coverage, decisions_of_total
 from fedward_cli.records.result import Classification, SiteResult
 from fedward_cli.records.scan_scores import ScanScores
-from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Split
+from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, MistakenCases, RocCurve, Score, Split
 from fedward_cli.records.site_evaluation import TOTAL, SiteEvaluation
-from fedward_cli.records.summed_test import rounded_scores
+from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.estimates.rounding import MAIN_DIGITS
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -73,7 +74,7 @@ class SplitResults:
         has_classes = rule is not None and len(rule.labels) > 1
         for part in parts.values():
             for site, sent in part.main_scores.items():
-                self.scores += rounded_scores(split, site, sent, has_classes=has_classes)
+                self.scores += _rounded_scores(split, site, sent, has_classes=has_classes)
 
     def heterogeneity(self) -> list[Heterogeneity]:
         """Return how the sites differ; nothing with a total, whose members' rounded scores have no exact variances."""
@@ -92,3 +93,26 @@ class SplitResults:
         """Return the released cells of the confusion matrices. Those of the total have no site."""
         cells = self._combined.mistakes()
         return [cell.model_copy(update={"site": ""}) if cell.site == TOTAL else cell for cell in cells]
+
+
+def _rounded_scores(split: Split, site: str, sent: Iterable[pb.MainScore], *, has_classes: bool) -> Iterator[Score]:
+    """Yield a site's main scores, which have no sample sizes. `has_classes` says that several classes are scored."""
+    aucs = []
+    for each in sent:
+        is_auc = each.metric == AUC and not each.is_gain
+        score = Score(
+            split=split,
+            site=site,
+            metric=each.metric,
+            label=each.label if has_classes or not is_auc else "",
+            statistic="gain" if each.is_gain else "pooled" if is_auc else "mean",
+            value=each.value,
+            low=each.low if each.HasField("low") else None,
+            high=each.high if each.HasField("high") else None,
+            digits=MAIN_DIGITS,
+        )
+        if is_auc and score.label:
+            aucs.append(score)
+        yield score
+    if aucs:
+        yield mean_of_classes(aucs)
