@@ -84,13 +84,29 @@ def chance_of_scores(site: SiteSize, split: Split, group: int, data: Data, *, ha
         return max(chances_of_regions(site, group, data).values(), default=1.0)
     if site.with_small_class is not None:
         return float(split not in site.with_small_class)
-    risk = 0.0
+    # One small class withholds every mean, but an absent class does not.
+    return max(1 - sum(risks_of_classes(site, group, data).values()), 0.0)
+
+
+def risks_of_classes(site: SiteSize, group: int, data: Data) -> dict[tuple[str, str], float]:
+    """Return by target and class the probability that some of `group` drawn patients, but too few, are in it."""
+    risks: dict[tuple[str, str], float] = {}
+    if site.statistics is None or site.min_cases <= 1:
+        return risks
     for target in data.targets or ():
-        for share in _class_shares(target, site.statistics, site.min_cases):
-            # One small class withholds every mean, but an absent class does not.
-            risk += _chance_of_fewer(site.min_cases, share, group, site.patients)
-            risk -= _chance_of_fewer(1, share, group, site.patients)
-    return max(1 - risk, 0.0)
+        for name, share in zip(
+            target.classes or (), _class_shares(target, site.statistics, site.min_cases), strict=False
+        ):
+            fewer = partial(_chance_of_fewer, share=share, group=group, patients=site.patients)
+            risks[target.name, name] = fewer(site.min_cases) - fewer(1)
+    return risks
+
+
+def leaves_undrawn(site: SiteSize, labels: Sequence[str]) -> bool:
+    """Return whether a site is known not to draw one of these labels."""
+    wanted = set(map(label_name, labels))
+    shared = site.statistics.labels if site.statistics else ()
+    return any(not each.drawn and label_name(each.name) in wanted for each in shared)
 
 
 def chances_of_regions(site: SiteSize, group: int, data: Data) -> dict[str, float]:
@@ -110,12 +126,11 @@ def chance_of_smallest_size(sites: Iterable[SiteSize], labels: Sequence[str], da
 
     Return None if no site is known to have `min_cases` patients without the region of these `labels`.
     """
-    wanted = set(map(label_name, labels))
     has_healthy = False
     shares = []
     for site in sites:
         statistics = site.statistics
-        if statistics is None or any(not each.drawn and label_name(each.name) in wanted for each in statistics.labels):
+        if statistics is None or leaves_undrawn(site, labels):
             continue
         share = _region_share(labels, statistics, site.min_cases)
         has_healthy |= round((1 - share) * site.patients) >= site.smallest_group

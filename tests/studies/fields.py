@@ -18,6 +18,7 @@ UNVARIED = {
     "The automatic configuration chooses them, so they vary with the task, the data and the protection.": (
         "data.classLevel data.positiveShares data.smallestSizes training.initialChannels training.initialTargets "
         "model.task model.trainable data.labelValues data.fitSplit data.decisionWeights training.localEpochs "
+        "data.smallTest "
         "training.loss training.spacing training.resize training.pictureSize training.weightCap training.activation "
         "training.normalization training.robustScaling training.mirror training.mirrorPrediction "
         "training.augmentation training.foregroundFraction training.initialOutputs training.warmupSteps "

@@ -10,7 +10,7 @@ from tests.studies.judge import Run
 
 from fedward_cli.folders.run import Folder
 
-CHANGED_BY_POLICY = ("data.fitSplit",)
+CHANGED_BY_POLICY = ("data.fitSplit", "data.smallTest", "sumsTests")
 """The fields of a plan that default policies may change."""
 _TOLERANCE = 0.03
 _CLASSIFIED_PATIENTS = 200

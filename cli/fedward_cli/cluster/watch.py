@@ -122,12 +122,13 @@ def _announcements(status: FederatedJobStatusDict) -> Iterator[tuple[str, str]]:
 
 
 def hub_warnings(status: FederatedJobStatusDict) -> Iterator[tuple[str, str]]:
-    """Yield the reason and the line of each warning about a job's settings, data, speed or updates."""
+    """Yield a key and the line of each warning about a job's settings, data, speed or updates."""
     for condition in status.get("conditions") or ():
         reason, message = condition["reason"], condition.get("message", "")
         has_unusual_updates = condition["type"] == "UpdatesDoubtful" and condition["status"] == "True"
         if reason in (SETTINGS_DOUBTFUL, GPU_NEEDED) or has_unusual_updates:
-            yield reason, f"warning: {message}"
+            # Two conditions can have the same reason.
+            yield f"{condition['type']} {reason}", f"warning: {message}"
         elif reason == WARNINGS_FOUND:
             codes = [record["code"] for record in status.get("dataWarnings") or ()]
             meanings = [f"{code} means that {SENTENCES[code]}" for code in codes if code in SENTENCES]

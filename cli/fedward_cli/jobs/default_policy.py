@@ -10,7 +10,6 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import plan_fields
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile
-from fedward_operator.hub.withheld_scores import Outlook
 from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
 from fedward_protocol.plan import Plan
 
@@ -41,7 +40,7 @@ def forecast(given: JobFile, local: JobFile) -> Iterator[str]:
         yield from (f"warning: {UNDER_DEFAULT}, {cause}" for cause in causes)
         return
     yield describe_changes(local.plan(), plan)
-    yield from (f"warning: {UNDER_DEFAULT}: {each}" for each in Outlook(plan, job.site_sizes()).warnings())
+    yield from (f"warning: {UNDER_DEFAULT}: {each}" for each in job.outlook(plan).warnings())
     if given.job.spec.model.auto:
         yield "note: a hub plans only from the hospitals that set share: statistics, which is not the default"
 
@@ -54,6 +53,8 @@ def describe_changes(local: Plan, at_hospitals: Plan) -> str:
     if at_hospitals.aggregation.is_secure and local.training.weight_cap is None:
         changed.discard("training.weightCap")  # it only keeps secure aggregation from limiting a site's weight
     note = f"note: {UNDER_DEFAULT}, no score or count of fewer than {USUAL_MIN_CASES} patients leaves a site"
+    if at_hospitals.sums_tests:
+        note += " outside the secure sum of the tests"
     if not changed:
         return f"{note}, and no setting changes"
     lines = (f"  {name}: {_show(after.get(name))} instead of {_show(before.get(name))}" for name in sorted(changed))

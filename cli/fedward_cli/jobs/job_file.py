@@ -30,6 +30,7 @@ from fedward_operator.hub.planning import (
 )
 from fedward_operator.hub.split_choice import choose_fitted_split, has_min_cases
 from fedward_operator.hub.substitutes import check_substitutes
+from fedward_operator.hub.summing import Unsummed, why_unsummed, with_small_test
 from fedward_operator.hub.withheld_scores import Outlook, with_earlier_splits
 from fedward_operator.site.admission import awaits_choice, violates_privacy
 from fedward_protocol.datasets.scored_masks import ScoredMasks
@@ -38,7 +39,7 @@ from fedward_protocol.datasets.traits import DECLARE_PATIENTS
 from fedward_protocol.files import digest_file
 from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.parsing import yaml_text
-from fedward_protocol.plan import Ancestor, Plan, Script
+from fedward_protocol.plan import Ancestor, Data, Plan, Script
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.privacy.composition import planned_loss
 from fedward_protocol.reasons import Reason, describe
@@ -178,6 +179,30 @@ class JobFile:
         """Return why the job's updates are not masked; None if they are, or if it has none."""
         return why_unmasked(self.job.spec, plan.sites, self._trainers(plan.sites))
 
+    @property
+    def unsummed(self) -> tuple[Unsummed, ...]:
+        """Why a new run of the job would not add its tests in a secure sum; empty if it would."""
+        sites = self._matching_sites
+        return why_unsummed(self.job.spec, sites, self._trainers(sites))
+
+    def with_small_test(self, data: Data) -> Data:
+        """Return a `data` section with the `smallTest` of the job's plan, which an automatic job does not have yet."""
+        if self.begun:
+            return data.model_copy(update={"small_test": self.begun.plan.data.small_test})
+        spec = self.job.spec
+        gets_noisy_scores = spec.model.auto is not None and spec.training.differential_privacy is not None
+        data = data.model_copy(update={"small_test": self.fitted_job.spec.data.small_test})
+        sites = training_sites(self._matching_sites, spec.evaluation)
+        return with_small_test(data, sites, self.ancestors, is_summed=not (self.unsummed or gets_noisy_scores))
+
+    @property
+    def _matching_sites(self) -> tuple[str, ...]:
+        return matching_sites(self.job, {site.metadata.name: site.metadata.labels for site in self.sites})
+
+    def outlook(self, plan: Plan) -> Outlook:
+        """Return the forecast of what each site whose data have been read can contribute to the job's plan."""
+        return Outlook(plan, self.site_sizes(), self.unsummed)
+
     def _trainers(self, sites: Collection[str]) -> Trainers:
         names = training_sites(sites, self.job.spec.evaluation)
         schedules = (self.policies[site].spec.schedule for site in names if site in self.policies)
@@ -215,7 +240,7 @@ class JobFile:
         if self.omits_declared_test:
             of_spec.append(doubt(_TEST_OMITTED))
         if self.site_data and not has_run:
-            of_spec += Outlook(plan or self.plan(), self.site_sizes()).warnings()
+            of_spec += self.outlook(plan or self.plan()).warnings()
         if self.needs_hub or self.job.spec.model.script or not (self.weights or self.configuration):
             return of_spec
         plan = plan or self.plan()
@@ -295,7 +320,7 @@ class JobFile:
         if lacks := [f"{self.path}: SitePolicy {site}: {each}" for site in demands for each in demands[site]]:
             raise InputError(*lacks)
         has_counted_splits = is_new and not self.has_earlier_cohorts
-        if has_counted_splits and (missed := Outlook(plan, self.site_sizes()).missed_quorum()):
+        if has_counted_splits and (missed := self.outlook(plan).missed_quorum()):
             raise InputError(f"{self.path}: {missed}")
         return self
 

@@ -34,7 +34,6 @@ from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.masking import Unmasked
 from fedward_operator.hub.planning import evaluation_of
-from fedward_operator.hub.withheld_scores import Outlook
 from fedward_protocol.findings import Finding
 from fedward_protocol.parsing.yaml_text import dump_all
 from fedward_protocol.plan import Plan, needed_metrics
@@ -100,7 +99,7 @@ def _document(job: JobFile) -> dict[str, Any]:
     document = plan_with_masking(plan, job.why_unmasked(plan))
     if job.policies:
         document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
-    if outlook := Outlook(plan, job.site_sizes()).rows():
+    if outlook := job.outlook(plan).rows():
         document["outlook"] = outlook
     if model is not None:
         required = {site: policy.spec.privacy.required_filters for site, policy in job.policies.items()}

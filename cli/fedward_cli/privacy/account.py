@@ -98,6 +98,10 @@ class Account:
         return allowance.has_scores and bool(allowance.noise or allowance.most_metrics or allowance.most_classes)
 
     @property
+    def sums_test(self) -> bool:
+        return self.allowance.sums_test(self.plan)
+
+    @property
     def sends_subgroups(self) -> bool:
         return self.sends_scores and bool(self.allowance.subgroups)
 

@@ -34,6 +34,7 @@ _METHOD = (
     "seed",
     "data.splitSeed",
     "data.fitSplit",
+    "data.smallTest",
     "data.fold.",
 )
 _BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "data.testFraction", "data.classLevel")

@@ -29,6 +29,7 @@ class Protection:
         unmasked: The number of updates that the hub could read.
         colluding: The number of sites that may collude with the hub if each site adds only a share of the noise.
         exact_scores: The number of sets of scores that left without noise.
+        summed_with: The other sites of the last secure sum to which the site has added its test.
         noise: The privacy guarantee of the scores that left with noise.
         unit: What the ε holds for: a "patient", or a "case" if the trainer reported that no patients are declared.
     """
@@ -41,6 +42,7 @@ class Protection:
     unmasked: int = 0
     colluding: int = 0
     exact_scores: int = 0
+    summed_with: tuple[str, ...] = ()
     noise: NoisyScores | None = None
     unit: str = "patient"
 
@@ -68,6 +70,10 @@ class Protection:
         else:
             self.exact_scores += 1
 
+    def add_summed_test(self, facts: Facts, site: str) -> None:
+        self.summed_with = tuple(sorted(set(facts["members"]) - {site}))
+        self.exact_scores += 1
+
     @property
     def patient_loss(self) -> Loss | None:
         """The largest patient-level privacy loss that the trainer reported; None unless every update had one."""
@@ -85,6 +91,9 @@ class Protection:
         elif self.noise:
             loss = Loss(self.noise.epsilon, self.noise.delta, self.noise.epsilon_of_change)
             yield f"Held-out {self.unit}s", _rated(loss, f"; {change_of(loss)}")
+        if self.summed_with:
+            others = ", ".join(self.summed_with)
+            yield "Test", f"added under masks to those of {others}; the total has no minimum group size"
         if initial := self.terms.get("initial"):
             yield "First weights", f"supplied ({initial[:12]}); what they reveal of patients is not limited"
 

@@ -27,6 +27,7 @@ EVENTS = "events.csv"
 
 Facts = Mapping[str, Any]
 
+_SCORES = ("metrics", "histograms", "marked_sizes", "noisy", "label_check", "main_scores")
 _CHANGES = {
     "left": "opted out",
     "waiting": "new cases not used",
@@ -101,6 +102,7 @@ class Summary:
         self._periods: dict[tuple[str, str, str], Period] = {}
         self._charged: set[tuple[object, ...]] = set()
         self._uploaded: set[tuple[object, ...]] = set()
+        self._summed: set[tuple[object, ...]] = set()
         self._unbounded: set[str] = set()
         self._undeclared: set[str] = set()
         self._deltas: dict[str, dict[str, float]] = {}
@@ -129,8 +131,10 @@ class Summary:
             self._policy = facts
         elif text := describe_site_event(event, facts):
             self.history.append((time, text))
-        if "job" not in facts:
-            return
+        if "job" in facts:
+            self._add_to_job(time, event, facts)
+
+    def _add_to_job(self, time: str, event: str, facts: Facts) -> None:
         job = self._jobs.setdefault(_uid(facts), Job(facts["job"], facts.get("dataset", "")))
         job.statement = facts.get("study") or job.statement
         job.protection.add_terms(facts)
@@ -139,13 +143,28 @@ class Summary:
         if facts.get("approved_by") and job.approver is None:
             job.history.append((time, f"Runs with the approval of {facts['approved_by']}."))
         job.approver = facts["by"] if event == "approved" else facts.get("approved_by", job.approver)
-        if event == "evaluation" or is_charged(event, facts):
+        if event in ("evaluation", "test_sum") or is_charged(event, facts):
             if not job.has_sent:
                 job.history.append((time, "The first result left."))
             job.has_sent = True
-            self._count(time, event, facts, job.protection)
+            if event == "test_sum":
+                self._count_summed_test(time, facts, job)
+            else:
+                self._count(time, event, facts, job.protection)
         elif text := _decision(event, facts) or _sentence(event, facts):
             job.history.append((time, text))
+
+    def _count_summed_test(self, time: str, facts: Facts, job: Job) -> None:
+        test = (_uid(facts), facts["model"], *sorted(facts["members"]))
+        if test in self._summed:
+            return
+        self._summed.add(test)
+        job.protection.add_summed_test(facts, self.site)
+        others = ", ".join(job.protection.summed_with)
+        job.history.append((time, f"The test left under masks, for a sum with {others}."))
+        period = self._period(time, facts)
+        period.scores += 1
+        period.scores_without_noise += 1
 
     def _count(self, time: str, event: str, facts: Facts, protection: Protection) -> None:
         period = self._period(time, facts)
@@ -167,7 +186,7 @@ class Summary:
                 protection.add_upload(facts)
         elif "reported_spent_epsilon" in facts:
             self._note_patient_loss(period, facts, protection)
-        if any(facts.get(name) for name in ("metrics", "histograms", "marked_sizes", "noisy", "label_check")):
+        if any(facts.get(name) for name in _SCORES):
             protection.add_scores(facts)
             period.scores += 1
             period.scores_without_noise += "noisy" not in facts

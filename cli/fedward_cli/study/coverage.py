@@ -87,3 +87,5 @@ def _risks(account: Account) -> Iterator[str]:
         )
     if account.sends_updates and account.allowance.is_masked:
         yield "By comparing the summed updates of several jobs, the hub could work out your hospital's own update."
+    if account.sums_test:
+        yield "The summed tests of two jobs with different hospitals can show your groups of a few patients."

@@ -92,6 +92,10 @@ def _recipients(account: Account) -> Iterator[str]:
             "subgroup scores."
         )
     yield from _visibility(account)
+    if account.sums_test:
+        yield "Your test results are added to those of at least two other hospitals."
+        yield f"The total can describe fewer than {_group_size(account)} patients."
+        yield "Whoever knows the other hospitals' figures, as from another job, can compute yours."
     if account.sends_updates:
         others = len(account.plan.sites) - 1
         hospitals = (
@@ -105,6 +109,11 @@ def _recipients(account: Account) -> Iterator[str]:
         yield "Scans and names are meant to stay at your hospital, but Fedward cannot guarantee this for this job."
     else:
         yield "No scans or patient names are sent."
+
+
+def _group_size(account: Account) -> str:
+    min_cases = account.allowance.min_cases
+    return str(min_cases) if min_cases > 1 else "five"
 
 
 def _worst_case_of_foreign_code(account: Account) -> Iterator[str]:

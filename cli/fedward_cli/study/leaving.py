@@ -11,7 +11,16 @@ from fedward_node.gateway.limits.disclosure import PROGRESS_PER_SECOND
 from fedward_node.gateway.limits.quota import most_updates, most_validations, planned_validations
 from fedward_protocol.classifier import classes_of, has_exact_head
 from fedward_protocol.crashes import MOST_REPORTS, most_bits
-from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector
+from fedward_protocol.plan import (
+    Exclude,
+    Filter,
+    GaussianNoise,
+    NormClip,
+    Percentile,
+    Plan,
+    SparseVector,
+    secure_quorum,
+)
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.score_noise import noisy_metrics
@@ -68,6 +77,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     if account.sends_scores:
         yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
         yield from _changes_of_validation(account)
+    yield from _summed_test(account, groups)
     if allowance.has_label_check:
         what = (
             "Agreement between your ground truth and the model: rounded means, and a code for any systematic "
@@ -151,6 +161,7 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
         yield Leaving(f"Scores on your validation patients: {content}", how_often, groups, tuple(parts), planned)
         content = "the same as for validation"
     if allowance.has_test:
+        unsummed = _outside_sum(account)
         content = "; ".join([content, *_only_in_test(account)])
         facts = (*parts, *_clinical_facts(account))
         protection = groups
@@ -159,11 +170,52 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
                 "; a rounded sum can still roughly show one unnamed patient's score, such as that over half of a "
                 "tumour was missed"
             )
-        yield Leaving(f"Scores on your test patients: {content}", f"for one model{again}", protection, facts, 1)
+        yield Leaving(
+            f"Scores on your test patients: {content}", f"for one model{again}{unsummed}", protection, facts, 1
+        )
         if allowance.has_gains and allowance.has_updates:
-            yield Leaving(
-                ("How much better the model is than one trained on your data alone"), "once", groups, ("gains",), 1
-            )
+            what = "How much better the model is than one trained on your data alone"
+            yield Leaving(what, f"once{unsummed}", groups, ("gains",), 1)
+
+
+def _outside_sum(account: Account) -> str:
+    """Return the words that follow how often something leaves, if the sum of the tests usually replaces it."""
+    return ", only if your test enters no sum" if account.sums_test else ""
+
+
+def _summed_test(account: Account, groups: str) -> Iterator[Leaving]:
+    plan, allowance = account.plan, account.allowance
+    if not account.sums_test:
+        return
+    if plan.data.has_classes:
+        cells = ["sums of the scores", "counts by class and range of probability", "right and wrong decisions"]
+        main = "AUC of each class"
+    else:
+        cells = ["sums of the scores, also of lesions and of patients with and without a structure", "marked sizes"]
+        main = "Dice of each structure"
+    if allowance.has_gains:
+        cells.append("the gain over training alone")
+        main += ", and its gain over training alone"
+    if allowance.counted:
+        cells.append("the numbers of patients in each split, and in the test by class")
+    if allowance.subgroups:
+        cells.append("the subgroups that are large enough to leave by themselves")
+    sites = len(plan.training_sites)
+    protection = (
+        f"no noise; masked, so the hub sees only a total of {summed_sites(secure_quorum(sites), sites)}; that total "
+        "has no minimum group size, and shows your cells to whoever knows the others'"
+    )
+    what = f"Your test results, including groups of a single patient, inside a secure sum: {'; '.join(cells)}"
+    yield Leaving(what, "for one model", protection, ("cells", "withheld"), 1)
+    size = ", and your number of test patients" if allowance.counted else ""
+    what = f"Beside that sum: your own {main}, to two decimals with a confidence interval{size}"
+    yield Leaving(what, "for one model", groups, ("is_summed", "main_scores", "patients"), 1)
+    what = (
+        "Before that sum: whether your test is large enough, what you label, whether a group of yours is too small for "
+        "subgroups, whether you have gains, and the hospitals of an earlier sum"
+    )
+    protection = "the hub learns the first and the last; of the rest, only the other hospitals read totals"
+    yield Leaving(what, "before each attempt", protection, ("marks", "summed_before_with"))
 
 
 def _parts_of_scores(account: Account) -> dict[str, str]:
@@ -251,7 +303,10 @@ def _patient_counts(account: Account, groups: str) -> Iterator[Leaving]:
     columns = "".join(f', by "{each.name}"' for each in allowance.counted if not each.is_class)
     protection = f"{groups}; a count can show that all your patients have one diagnosis"
     what = f"Numbers of {whom} by split, by {classes}{columns}"
-    yield Leaving(what, "at each connection", protection, ("patients",))
+    how_often = "at each connection"
+    if account.sums_test:
+        how_often += f"; those of the test once{_outside_sum(account)}"
+    yield Leaving(what, how_often, protection, ("patients",))
 
 
 def _unsuitable_scans(account: Account, groups: str) -> Leaving:
@@ -271,7 +326,9 @@ def _subgroups(account: Account, groups: str) -> Leaving:
         protection = f"{groups}, but comparing results can show a smaller group"
     else:
         protection = groups
-    return Leaving(f"Test scores and counts by {columns}", "once", protection, ("subgroups",), 1)
+    return Leaving(
+        f"Test scores and counts by {columns}", f"once{_outside_sum(account)}", protection, ("subgroups",), 1
+    )
 
 
 def _before_sums(plan: Plan) -> Iterator[Leaving]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_autoconfig.small_sites import SiteSize
+from fedward_cli.privacy.account import allowance_of
 from fedward_cli.study.subject import Subject
 from fedward_operator.hub.withheld_scores import Outlook
 from fedward_protocol.datasets.split_sizes import SplitSizes, split_sizes
@@ -16,7 +17,8 @@ def describe_split(subject: Subject) -> str | None:
     size = _own_size(subject)
     if size is None or subject.plan.is_external(subject.site):
         return None
-    outlook = Outlook(subject.plan, {subject.site: size})
+    sums_test = allowance_of(subject.plan, subject.site, subject.policy).sums_test(subject.plan)
+    outlook = Outlook(subject.plan.model_copy(update={"sums_tests": sums_test}), {subject.site: size})
     sizes = outlook.sizes(subject.site)
     training = "for training" if subject.plan.rounds.count else "unused"
     sentences = [
@@ -29,9 +31,11 @@ def describe_split(subject: Subject) -> str | None:
         if answer.is_negative:
             sentences.append(f"With these numbers, your hospital sends no {split} scores ({answer.cause})")
     if subject.plan.data.has_classes and size.min_cases > 1 and subject.plan.evaluation.noise is None:
-        sentences.append(f"Overall scores need {size.min_cases} patients of each class in a group")
+        scores = "Your own overall scores" if sums_test else "Overall scores"
+        sentences.append(f"{scores} need {size.min_cases} patients of each class in a group")
         if subject.plan.data.fits_split and not is_fixed:
-            sentences.append("A group without them may be used for training instead")
+            group = "validation group" if subject.plan.data.small_test else "group"
+            sentences.append(f"A {group} without them may be used for training instead")
     if size.counted is None:
         sentences.append("If your dataset defines its own split, that applies instead")
     if not is_fixed:

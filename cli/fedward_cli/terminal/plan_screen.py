@@ -22,6 +22,7 @@ _LABELS = {
     "data.testFraction": "test",
     "data.fold": "test",
     "data.fitSplit": "fitted split",
+    "data.smallTest": "small test",
     "data.classLevel": "class level",
     "data.decisionWeights": "class weights",
     "data.positiveShares": "threshold",
@@ -83,8 +84,9 @@ def plan_screen(document: Mapping[str, Any], given: Mapping[str, Any], width: in
     yield ""
     if outlook := document.get("outlook"):
         yield from _table_of_sites(outlook, width)
-        for caveat in sorted({row["caveat"] for row in outlook if "caveat" in row}):
-            yield from _wrapped(caveat, width)
+        for remark in ("missing", "caveat"):
+            for text in sorted({row[remark] for row in outlook if remark in row}):
+                yield from _wrapped(text, width)
         yield ""
     notes = (f"note: {each}" for each in lost_parts(choices))
     for line in (*notes, *_licence(plan), *_masking(document), *_estimates(document)):

@@ -121,9 +121,10 @@ class Privacy(Resource):
     min_cases: int = Field(
         USUAL_MIN_CASES,
         ge=0,
-        description="A threshold on each released metric or count: none of fewer patients leaves. Comparing releases "
-        "can still show one patient's score, unless they have noise. A dataset with fewer training patients takes no "
-        "part. Cases are counted where a training program does not name its patients",
+        description="A threshold on each released metric or count: none of fewer patients leaves, except inside the "
+        "secure sum of three or more sites' tests. Comparing releases can still show one patient's score, unless they "
+        "have noise. A dataset with fewer training patients takes no part. Cases are counted where a training program "
+        "does not name its patients",
     )
     evaluation: EvaluationLimits | None = Field(None, description="Limits on what an evaluation releases")
     # No default: the API server would add it to stored policies, which an operator that is not upgraded yet refuses.

@@ -185,6 +185,7 @@ class SiteOutlookDict(TypedDict, total=False):
     training: str
     validation: str
     test: str
+    missing: str
     caveat: str
 
 

@@ -76,7 +76,9 @@ def record_of(job: FederatedJobDict, uid: str) -> str | None:
     has_ended = conditions.find_outcome(current) is not None
     kept = select(status, (*_ALWAYS, *(_AT_THE_END if has_ended else ())))
     # Until the end, the aggregator's journal has the warnings about updates and labels.
-    warnings = (cautions.CONDITION, unusual_updates.CONDITION) if has_ended else (cautions.CONDITION,)
+    warnings = [cautions.CONDITION, cautions.FORECAST_CONDITION]
+    if has_ended:
+        warnings.append(unusual_updates.CONDITION)
     kept["conditions"] = [
         each for each in current if each["type"] in warnings or (each["type"] in _LASTING and each["status"] == "True")
     ]

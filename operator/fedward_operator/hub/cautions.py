@@ -18,6 +18,8 @@ from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan
 
 CONDITION = "SettingsChecked"
+FORECAST_CONDITION = "ScoresExpected"
+"""Has the warnings about scores that may be missing, until the job's result shows which are."""
 
 
 def cautions(

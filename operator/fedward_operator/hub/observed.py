@@ -69,6 +69,7 @@ class PlanNotes:
         data_warnings: the records that `warnings` summarises; empty if they were not stored with the plan.
         duration: how long the job is expected to take; None if that is unknown.
         outlook: whether each site is large enough to train and to release scores.
+        forecasts: the warnings about scores that the result may lack.
     """
 
     rounds: int
@@ -78,6 +79,7 @@ class PlanNotes:
     data_warnings: Sequence[DataWarningInStatusDict] = ()
     duration: DurationInStatusDict | None = None
     outlook: Sequence[SiteOutlookDict] = ()
+    forecasts: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,9 +171,9 @@ class Observed:
         records = self.status.get("dataWarnings", ())
         choices = self.status.get("choices", ())
         outlook = self.status.get("outlook", ())
-        known = PlanNotes(
-            self.status.get("rounds", 0), choices, warnings, doubts, records, self.status.get("duration"), outlook
-        )
+        forecasts = (find(self.status.get("conditions") or (), cautions.FORECAST_CONDITION) or {}).get("message", "")
+        rounds = self.status.get("rounds", 0)
+        known = PlanNotes(rounds, choices, warnings, doubts, records, self.status.get("duration"), outlook, forecasts)
         return self.new_notes or known
 
     @property

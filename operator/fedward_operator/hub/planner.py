@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -49,6 +49,7 @@ from fedward_operator.hub.planning import (
 )
 from fedward_operator.hub.statistics import SharedData, shared_data
 from fedward_operator.hub.substitutes import check_substitutes
+from fedward_operator.hub.summing import why_unsummed
 from fedward_operator.hub.version_skew import skewed_sites
 from fedward_operator.hub.withheld_scores import Outlook, shared_sizes, with_earlier_splits
 from fedward_operator.kube import kinds
@@ -56,6 +57,7 @@ from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
 from fedward_protocol.datasets.small_groups import USUAL_MIN_CASES
+from fedward_protocol.findings import Finding
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
 
@@ -259,11 +261,11 @@ class Planner:
         all_with_gpu = sites_with_gpu(spec, self._heartbeats(sites), {})
         if duration := estimate(spec, plan, statistics, all_with_gpu, of_all_sites.min_cases):
             files["duration.json"] = json.dumps(duration)
-        outlook = Outlook(plan, sizes)
-        if rows := outlook.rows():
-            files["outlook.json"] = json.dumps(rows)
-        warnings = (*outlook.warnings(), *cautions(given, plan, earlier, shared.statistics.values()), *mismatches)
-        doubts = [each.text for each in warnings]
+        outlook = Outlook(plan, sizes, why_unsummed(job.spec, sites, trainers, capabilities))
+        lasting = cautions(given, plan, earlier, shared.statistics.values(), has_run=True)
+        warnings = cautions(given, plan, earlier, shared.statistics.values())
+        files |= _forecasts(outlook, [each for each in warnings if each not in lasting])
+        doubts = [each.text for each in (*lasting, *mismatches)]
         doubts += [each.warning.text for each in choices if each.warning]
         doubts += lost_network(choices)
         doubts += lowered_effort(spec, plan, with_gpu)
@@ -352,6 +354,16 @@ def _data_warnings(plan: Plan, shared: SharedData) -> dict[str, str]:
     return files
 
 
+def _forecasts(outlook: Outlook, further: Iterable[Finding]) -> dict[str, str]:
+    """Return the ConfigMap's files with what the job's status shows only until it has a result."""
+    files = {}
+    if rows := outlook.rows():
+        files["outlook.json"] = json.dumps(rows)
+    if warnings := [*outlook.warnings(), *further]:
+        files["forecasts.txt"] = ". ".join(each.text for each in warnings)[:2048]
+    return files
+
+
 def _digest(plan: str) -> str:
     return hashlib.sha256(plan.encode()).hexdigest()
 
@@ -362,8 +374,10 @@ def _reference(files: Mapping[str, str]) -> PlanReference:
     records = json.loads(files.get("warnings.json", "[]"))
     duration = json.loads(files.get("duration.json", "null"))
     outlook = json.loads(files.get("outlook.json", "[]"))
+    doubts = files.get("cautions.txt", "")
+    forecasts = files.get("forecasts.txt", "")
     notes = PlanNotes(
-        plan.rounds.count, choices, files.get("warnings.txt"), files.get("cautions.txt", ""), records, duration, outlook
+        plan.rounds.count, choices, files.get("warnings.txt"), doubts, records, duration, outlook, forecasts
     )
     return PlanReference(
         plan.sites, plan.digest().hex(), files["plan.json"], notes=notes, unmasked=files.get("unmasked", "")

@@ -18,7 +18,7 @@ from fedward_autoconfig.spec.capabilities import ALL_CAPABILITIES, Capabilities,
 from fedward_autoconfig.spec.draft import Effort
 from fedward_autoconfig.spec.earlier import REASON, EarlierModel, UnfitModelError
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
-from fedward_operator.hub import evaluation_rules, masking, task_rules
+from fedward_operator.hub import evaluation_rules, masking, summing, task_rules
 from fedward_operator.hub.defaults import data_of, direction_for, training_of
 from fedward_operator.hub.split_choice import choose_split
 from fedward_protocol import prediction_checks
@@ -377,14 +377,9 @@ def resolve(
         plan = plan.model_copy(update={"lacks_channels": True})
     if plan.model.is_built_in and plan.evaluation.noise is None:
         plan = plan.model_copy(update={"sends_counts_and_sizes": True})
-    return plan.model_copy(update={"sums_tests": _sums_tests(spec, plan, trainers, capabilities)})
-
-
-def _sums_tests(spec: FederatedJobSpec, plan: Plan, trainers: masking.Trainers, capabilities: Capabilities) -> bool:
-    """Return whether the training sites add their tests under masks. They do wherever that can work, and adds cells."""
-    if spec.image or capabilities.is_ruled_out(Capability.SUMMED_TESTS):
-        return False  # an own image may be of the last release, which lacks the field
-    return plan.can_sum_tests and plan.rounds.count > 0 and not trainers.release_small_groups
+    is_summed = not summing.why_unsummed(spec, names, trainers, capabilities)
+    data = summing.with_small_test(plan.data, plan.training_sites, ancestors, is_summed=is_summed)
+    return plan.model_copy(update={"sums_tests": is_summed, "data": data})
 
 
 def _lacks_channels(spec: FederatedJobSpec) -> bool:

@@ -15,8 +15,6 @@ from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
 
-_FIELD = "data.fitSplit"
-
 
 def choose_split(
     job: FederatedJob,
@@ -53,6 +51,7 @@ def split_conflicts(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
         "data.validationFraction": (validation, before.data.validation_fraction),
         "data.testFraction": (plan.data.test_fraction, before.data.test_fraction),
         "data.fitSplit": (plan.data.fits_split, before.data.fits_split),
+        "data.smallTest": (bool(plan.data.small_test), bool(before.data.small_test)),
     }
     differing = {field: theirs for field, (own, theirs) in settings.items() if own not in (None, theirs)}
     if plan.data.fold != before.data.fold:
@@ -92,24 +91,26 @@ def choose_fitted_split(
     earlier: EarlierModel | None,
     capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
-    """Return the job with `data.fitSplit` and the reason for it, or else the unchanged job and no choice."""
+    """Return the job with the fields that fit its split to `minCases`, and the reason for each that it has left out.
+
+    A job that continues no model gets `data.smallTest` only with its plan, which decides whether its tests are summed.
+    """
     spec = job.spec
-    if spec.data.fit_split is not None:
-        return job, ()
-    if spec.data.fold:
+    if spec.data.fold or spec.data.fit_split is False:
         return job, ()
     if earlier and _may_share_sites(spec, min_cases, earlier):
         # With another draw, a site that has lost its cohort would score patients who trained the model.
-        is_fitted = earlier.plan.data.fits_split
+        wanted = {"fit_split": earlier.plan.data.fits_split, "small_test": bool(earlier.plan.data.small_test)}
         reason = "the patients keep the split that they had for model.initial"
     else:
-        is_fitted = _may_need_fitting(spec, min_cases, capabilities)
+        wanted = {"fit_split": _may_need_fitting(spec, min_cases, capabilities)}
         reason = "a group that is too small to be scored under minCases grows or trains"
-    if not is_fitted:
+    names = [name for name, is_wanted in wanted.items() if is_wanted and getattr(spec.data, name) is None]
+    if not names:
         return job, ()
-    data = spec.data.model_copy(update={"fit_split": True})
+    data = spec.data.model_copy(update=dict.fromkeys(names, True))
     fitted = job.model_copy(update={"spec": spec.model_copy(update={"data": data})})
-    return fitted, (Choice(_FIELD, True, reason),)
+    return fitted, tuple(Choice(f"data.{to_camel(name)}", True, reason) for name in names)
 
 
 def has_min_cases(spec: FederatedJobSpec, min_cases: Mapping[str, int]) -> bool:

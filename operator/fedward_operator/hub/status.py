@@ -32,7 +32,7 @@ from fedward_operator.hub import cautions
 from fedward_operator.hub.defaults import assumed_direction
 from fedward_operator.hub.duration import cpu_problem, current_duration
 from fedward_operator.hub.label_check import labels_condition, site_verdict
-from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Tracker
+from fedward_operator.hub.observed import ENDED, Decision, Observed, PlanNotes, Stage, Tracker
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.queue import Standing, standing_of
 from fedward_operator.hub.unusual_updates import updates_condition
@@ -155,7 +155,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
         "duration": None if stage in ENDED else current_duration(seen),
         "choices": seen.notes.choices or None,
-        "outlook": seen.notes.outlook or None,
+        "outlook": None if stage is Stage.COMPLETED else seen.notes.outlook or None,
         "dataWarnings": seen.notes.data_warnings or None,
         "metrics": metrics,
         "score": None if is_untrained else (metrics or {}).get(evaluation_of(seen.spec).metric),
@@ -350,6 +350,16 @@ def _site_state(
     return state, reason, message
 
 
+def _findings_of_plan(notes: PlanNotes, stage: Stage) -> Iterator[ConditionState]:
+    if notes.warnings is not None:
+        reason = reasons.WARNINGS_FOUND if notes.warnings else reasons.NOTHING_WRONG
+        yield ConditionState("DatasetsValid", True, reason, notes.warnings)
+    if notes.cautions:
+        yield ConditionState(cautions.CONDITION, False, reasons.SETTINGS_DOUBTFUL, notes.cautions)
+    if notes.forecasts and stage is not Stage.COMPLETED:
+        yield ConditionState(cautions.FORECAST_CONDITION, False, reasons.SETTINGS_DOUBTFUL, notes.forecasts)
+
+
 def _findings(
     seen: Observed, decision: Decision, standing: Standing, sites: Sequence[SiteInJobDict]
 ) -> Iterator[ConditionState]:
@@ -374,12 +384,7 @@ def _findings(
             yield ConditionState(kind, True, outcome.reason if stage is Stage.FAILED else kind, outcome.message)
         else:
             yield ConditionState(kind, False, otherwise)
-    if (warnings := seen.notes.warnings) is not None:
-        yield ConditionState(
-            "DatasetsValid", True, reasons.WARNINGS_FOUND if warnings else reasons.NOTHING_WRONG, warnings
-        )
-    if seen.notes.cautions:
-        yield ConditionState(cautions.CONDITION, False, reasons.SETTINGS_DOUBTFUL, seen.notes.cautions)
+    yield from _findings_of_plan(seen.notes, stage)
     if labels := labels_condition(sites):
         yield labels
     if updates := updates_condition(seen.progress, seen.status):

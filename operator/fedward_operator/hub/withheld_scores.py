@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from fedward_autoconfig.small_sites import (
     VERY_LIKELY,
@@ -12,14 +13,18 @@ from fedward_autoconfig.small_sites import (
     chance_of_scores,
     chance_of_smallest_size,
     chances_of_regions,
+    leaves_undrawn,
+    risks_of_classes,
 )
 from fedward_autoconfig.spec.earlier import EarlierModel
 from fedward_operator.api.typed_dicts import SiteOutlookDict
+from fedward_operator.hub.summing import Unsummed, remedies_for
 from fedward_protocol.classifier import threshold_from_share
 from fedward_protocol.datasets.split_sizes import SplitSizes
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.findings import Finding, doubt
 from fedward_protocol.plan import Plan, secure_quorum
+from fedward_protocol.plan.rounds import FEWEST_SUMMANDS
 from fedward_protocol.scores.sized_regions import regions_with_smallest_size
 from fedward_protocol.splits import Split
 from fedward_protocol.text import listed
@@ -67,10 +72,12 @@ class Outlook:
     Args:
         plan: The job. A researcher's program gets no answers, because it can split and score as it likes.
         sites: What is known about the sites. The answers for any other site are "unknown".
+        unsummed: Why the plan does not add the tests in a secure sum, for the remedies.
     """
 
-    def __init__(self, plan: Plan, sites: Mapping[str, SiteSize]) -> None:
+    def __init__(self, plan: Plan, sites: Mapping[str, SiteSize], unsummed: Collection[Unsummed] = ()) -> None:
         self._plan = plan
+        self._unsummed = unsummed
         self._sites = sites
         self._is_limited = plan.model.is_built_in and any(site.min_cases > 1 for site in sites.values())
 
@@ -86,6 +93,8 @@ class Outlook:
                 validation=str(self.answer(name, Split.VALIDATION)),
                 test=str(self.answer(name, Split.TEST)),
             )
+            if missing := self._describe_missing(name):
+                row["missing"] = missing
             if name in self._sites and self._sites[name].counted is None:
                 row["caveat"] = _ASSUMPTION
             rows.append(row)
@@ -131,16 +140,72 @@ class Outlook:
         site = self._sites.get(name)
         if site is None:
             return Answer("unknown")
-        sizes = self.sizes(name)
-        size: int = getattr(sizes, split)
-        takes_part = self._plan.is_external(name) or sizes.training >= site.smallest_group
-        if size < site.smallest_group or not takes_part:
+        size: int = getattr(self.sizes(name), split)
+        if self._is_too_small(name, split):
             if site.earlier:
                 return Answer("unlikely", "keeps its earlier split")
             return Answer("no", self._describe_lack(name, split))
         if split == Split.TRAINING:
             return Answer("probably" if site.earlier else "yes")
+        if split == Split.TEST and self.is_summed(name):
+            rare = [region for region in self._rare_regions(site, size) if not self._is_summed_region(region)]
+            return Answer("probably" if site.earlier else "yes", rare_regions=tuple(rare))
         return self._answer_by_labels(site, split, size)
+
+    def is_summed(self, name: str) -> bool:
+        """Return whether a site is expected to add its test in a secure sum, which needs no class or label."""
+        return name in self._summands and len(self._summands) >= secure_quorum(len(self._plan.training_sites))
+
+    @cached_property
+    def _summands(self) -> frozenset[str]:
+        """The sites that are not known to be too small for the plan's sum of the tests."""
+        sites = self._plan.training_sites if self._plan.sums_tests else ()
+        return frozenset(name for name in sites if not (name in self._sites and self._is_too_small(name, Split.TEST)))
+
+    def _is_summed_region(self, region: str) -> bool:
+        """Return whether enough sites draw a region, so that they add its small groups too."""
+        labels = (self._plan.data.regions or {})[region]
+        without = [name for name in self._summands if name in self._sites and leaves_undrawn(self._sites[name], labels)]
+        return len(self._summands) - len(without) >= FEWEST_SUMMANDS
+
+    def _is_too_small(self, name: str, split: Split) -> bool:
+        site = self._sites[name]
+        sizes = self.sizes(name)
+        takes_part = self._plan.is_external(name) or sizes.training >= site.smallest_group
+        return getattr(sizes, split) < site.smallest_group or not takes_part
+
+    def _rare_regions(self, site: SiteSize, size: int) -> tuple[str, ...]:
+        return tuple(
+            name for name, chance in chances_of_regions(site, size, self._plan.data).items() if chance < _LIKELY
+        )
+
+    def _describe_missing(self, name: str) -> str:
+        """Return the figures of a test outside the sum that depend on the model's errors, or never leave."""
+        plan = self._plan
+        has_min_cases = name in self._sites and self._sites[name].min_cases > 1
+        if not has_min_cases or name not in plan.test_sites or plan.evaluation.noise is not None:
+            return ""
+        if self.is_summed(name) or self._is_too_small(name, Split.TEST):
+            return ""
+        if plan.data.has_classes:
+            figures = "the AUC of a rare class, the means over all classes, and the rare cells of the confusion matrix"
+        else:
+            figures = "the scores of the patients with and without a structure, and the exact counts of lesions"
+        if plan.is_external(name):
+            return f"An external site's test is never added in a secure sum, so it can lack {figures}."
+        remedy = self._advise_summing()
+        return f"Without a secure sum, the pooled test can lack {figures}." + (
+            f" To get them, {remedy}." * bool(remedy)
+        )
+
+    def _advise_summing(self) -> str:
+        """Return what brings a secure sum of the tests; empty if there is one, or if this kind of job has none."""
+        if not self._plan.sums_tests:
+            return ", and ".join(remedies_for(self._unsummed))
+        needed = secure_quorum(len(self._plan.training_sites))
+        if len(self._summands) < needed:
+            return f"test at least minCases patients at {needed} training sites"
+        return ""
 
     def _uses(self, name: str, split: Split) -> bool:
         if split == Split.TEST:
@@ -159,15 +224,20 @@ class Outlook:
         drawn = SiteSize(site.patients, site.min_cases).sizes(data)
         if site.sizes(data) == drawn:
             # Whether that many suffice for a classifier depends on their classes.
-            is_lower_bound = data.has_classes and split != Split.TRAINING
+            is_lower_bound = self._needs_classes(split)
             return describe_lack(site.count_lacking(split, data), is_lower_bound=is_lower_bound)
         # The split does not follow from the fractions, so further patients may not reach the group that lacks them.
         sizes = site.sizes(data)
         if sizes.training < site.smallest_group:
             split = Split.TRAINING
-        elif data.has_classes and data.fits_split and not getattr(sizes, split):
+        elif self._needs_classes(split) and data.fits_split and not getattr(sizes, split):
             return _FEW_OF_A_CLASS
         return f"its {split} split {describe_lack(site.smallest_group - getattr(sizes, split))}"
+
+    def _needs_classes(self, split: Split) -> bool:
+        """Return whether a classifier holds out a group only if its classes are large enough."""
+        data = self._plan.data
+        return data.has_classes and (split == Split.VALIDATION or (split == Split.TEST and not data.small_test))
 
     def _answer_by_labels(self, site: SiteSize, split: Split, size: int) -> Answer:
         data = self._plan.data
@@ -180,8 +250,7 @@ class Outlook:
         chance = chance_of_scores(site, split, size, data, has_noise=has_noise)
         if chance < _LIKELY:
             return Answer("unlikely", _FEW_OF_A_CLASS if data.has_classes else "too few with a label")
-        by_region = {} if has_noise else chances_of_regions(site, size, data)
-        rare = tuple(region for region, each in by_region.items() if each < _LIKELY)
+        rare = () if has_noise else self._rare_regions(site, size)
         is_certain = chance >= _CERTAIN and site.earlier is None
         return Answer("yes" if is_certain else "probably", rare_regions=rare)
 
@@ -227,9 +296,31 @@ class Outlook:
         if affected:
             statement = f"under minCases, {', and '.join(losses)}{self._proviso(affected)}"
             are_others_unknown = all(answer.is_negative or answer.verdict == "unknown" for answer in answers.values())
+            if split == Split.TEST:
+                statement += self._describe_partial_figures(affected)
             if are_others_unknown:
                 statement += f". If the other sites withhold theirs too, {self._consequence(split)}"
             yield doubt(statement, f"if you need those scores, {self._remedy_for_scores(split, affected)}")
+
+    def _describe_partial_figures(self, affected: Mapping[str, Answer]) -> str:
+        """Return a sentence on the pooled figures that will lack tested patients, because their sites withhold them."""
+        data = self._plan.data
+        tested = {name: self.sizes(name).test for name in affected if not self._plan.is_external(name)}
+        tested = {name: size for name, size in tested.items() if size}
+        if not tested:
+            return ""
+        if any(self._is_too_small(name, Split.TEST) for name in tested):
+            return ". No pooled test figure will then cover all tested patients"
+        if data.has_classes:
+            risks = [risks_of_classes(self._sites[name], size, data) for name, size in tested.items()]
+            classes = {name: None for each in risks for (_, name), risk in each.items() if risk >= _LIKELY}
+            figures = "accuracy and mean AUC" + (f", and the AUC of {listed(classes)}," if classes else "")
+        elif any(affected[name].is_negative for name in tested):
+            figures = "scores"
+        else:
+            regions = {region: None for name in tested for region in affected[name].rare_regions}
+            figures = f"scores of {listed(regions)}"
+        return f". The pooled test's {figures} will then lack these sites"
 
     def _warn_of_smallest_sizes(self) -> Iterator[Finding]:
         plan = self._plan
@@ -274,7 +365,12 @@ class Outlook:
         if split == Split.VALIDATION:
             return "raise data.validationFraction"
         enlarge = "lower data.fold.count" if self._plan.data.fold else "raise data.testFraction"
-        return f"{enlarge}, or test all patients of a site with evaluation.externalSites"
+        remedy = f"{enlarge}, or test all patients of a site with evaluation.externalSites"
+        # A sum brings a site's small groups, but no test that is too small as a whole.
+        gains_from_sum = any(not (self._plan.is_external(name) or self._is_too_small(name, split)) for name in affected)
+        if gains_from_sum and (summing := self._advise_summing()):
+            return f"{summing}, so that the tests are added in a secure sum; or {remedy}"
+        return remedy
 
     def _advise_fitting(self) -> str:
         data = self._plan.data

@@ -48,6 +48,7 @@ class Capability(Enum):
     NUMBERING_CLASH = Requirement(Release(0, 14), "numbers that clash", "numberingClash", is_in_jobs=False)
     NO_CHANNELS = Requirement(Release(0, 14), "no channels or labels", "lacksChannels", is_in_jobs=False)
     SUMMED_TESTS = Requirement(Release(0, 14), "a sum of the tests", "sumsTests", is_in_jobs=False)
+    SMALL_TEST = Requirement(Release(0, 14), "a small test", "data.smallTest", is_used=bool)
     # Without a field, because a job waits for this one instead of being refused.
     SECURE_SUM = Requirement(Release(0, 14), "secure aggregation")
 

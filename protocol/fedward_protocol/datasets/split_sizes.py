@@ -91,9 +91,9 @@ def fit_sizes(
 ) -> SplitSizes:
     """Resize the held-out groups whose scores could not leave the site, as `data.fitSplit` requests.
 
-    A test should have `min_cases` patients, and a classifier's three times as many. One of at least half that size
-    grows to it, provided that `min_cases` patients still train. Any other undersized group trains. Only counts decide,
-    so the sizes reveal nothing about a patient's scans or labels.
+    A test should have `min_cases` patients, and without `data.smallTest` a classifier's three times as many. One of at
+    least half that size grows to it, provided that `min_cases` patients still train. Any other undersized group trains.
+    Only counts decide, so the sizes reveal nothing about a patient's scans or labels.
 
     A program may divide by the size of its validation, which therefore grows in the same way or stays as it is. It may
     also report a metric that needs no class, so its test is kept whenever it can have `min_cases` patients.
@@ -116,10 +116,12 @@ def fit_sizes(
         validation = 0
     test = drawn.test
     if not keeps_test:
-        test = _grow(test, task.grown_test_groups * min_cases, spare - validation)
-        if is_program:
+        if not data.small_test:
+            test = _grow(test, task.grown_test_groups * min_cases, spare - validation)
+        needs_no_classes = is_program or data.small_test
+        if needs_no_classes:
             test = _grow(test, min_cases, spare - validation)
-        if test < fewest:
+        if test < (min_cases if needs_no_classes else fewest):
             test = 0
     if is_program and not keeps_validation:
         validation = _grow(validation, min_cases, spare - test)

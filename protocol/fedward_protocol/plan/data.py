@@ -198,6 +198,16 @@ class Data(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    small_test: (
+        Annotated[
+            bool,
+            Field(
+                description="With fitSplit, a classifier's test needs only minCases patients, whatever their classes. "
+                "New jobs get it if their tests are added in a secure sum, unless they continue a model without it"
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     decision_weights: (
         Annotated[
             dict[_Spelling, _ClassWeights],

@@ -117,6 +117,7 @@ EFFECTS: Mapping[str, Effect] = {
     "data.patientPattern": _DRAWS_TEST,
     "data.testFraction": _DRAWS_TEST,
     "data.fitSplit": _DRAWS_TEST,
+    "data.smallTest": _DRAWS_TEST,
     "data.fold": _DRAWS_TEST,
     "data.fold.number": _DRAWS_TEST,
     "data.fold.count": _DRAWS_TEST,

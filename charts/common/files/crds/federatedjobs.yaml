@@ -415,6 +415,10 @@ spec:
                     description: 'Hold out no drawn group that is too small to be scored under a site''s minCases: it grows
                       or trains, but a program keeps a validation. Folds and declared splits stay. New jobs get it unless
                       they continue a model without it'
+                  smallTest:
+                    type: boolean
+                    description: With fitSplit, a classifier's test needs only minCases patients, whatever their classes.
+                      New jobs get it if their tests are added in a secure sum, unless they continue a model without it
                   decisionWeights:
                     type: object
                     description: 'For a target with more than two classes, a weight for each class; 1 where left out. The
@@ -1764,7 +1768,7 @@ spec:
               outlook:
                 type: array
                 description: What each site can contribute, by its statistics when the plan was made. A split that its dataset
-                  declares, or that it keeps for an approved study, can change the answers
+                  declares, or that it keeps for an approved study, can change the answers. Removed when the job completes
                 maxItems: 256
                 items:
                   type: object
@@ -1789,7 +1793,11 @@ spec:
                       maxLength: 2048
                     test:
                       type: string
-                      description: Whether its test scores can leave
+                      description: Whether its test scores can leave, by themselves or in a secure sum
+                      maxLength: 2048
+                    missing:
+                      type: string
+                      description: Which pooled test figures can lack the site, and what would complete them
                       maxLength: 2048
                     caveat:
                       type: string
@@ -1962,39 +1970,41 @@ spec:
             && (has(self.spec.data.targets) == has(oldSelf.spec.data.targets) && (!has(self.spec.data.targets) || self.spec.data.targets
             == oldSelf.spec.data.targets)) && (has(self.spec.data.lesion) == has(oldSelf.spec.data.lesion) && (!has(self.spec.data.lesion)
             || self.spec.data.lesion == oldSelf.spec.data.lesion)) && (has(self.spec.data.fitSplit) == has(oldSelf.spec.data.fitSplit)
-            && (!has(self.spec.data.fitSplit) || self.spec.data.fitSplit == oldSelf.spec.data.fitSplit)) && (has(self.spec.data.decisionWeights)
-            == has(oldSelf.spec.data.decisionWeights) && (!has(self.spec.data.decisionWeights) || self.spec.data.decisionWeights
-            == oldSelf.spec.data.decisionWeights)) && (has(self.spec.data.classLevel) == has(oldSelf.spec.data.classLevel)
-            && (!has(self.spec.data.classLevel) || self.spec.data.classLevel == oldSelf.spec.data.classLevel)) && (has(self.spec.data.positiveShares)
-            == has(oldSelf.spec.data.positiveShares) && (!has(self.spec.data.positiveShares) || self.spec.data.positiveShares
-            == oldSelf.spec.data.positiveShares)) && (has(self.spec.data.smallestSizes) == has(oldSelf.spec.data.smallestSizes)
-            && (!has(self.spec.data.smallestSizes) || self.spec.data.smallestSizes == oldSelf.spec.data.smallestSizes)) &&
-            (has(self.spec.data.checkLabelsAt) == has(oldSelf.spec.data.checkLabelsAt) && (!has(self.spec.data.checkLabelsAt)
-            || self.spec.data.checkLabelsAt == oldSelf.spec.data.checkLabelsAt)))) && (has(self.spec.sites) == has(oldSelf.spec.sites)
-            && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study) == has(oldSelf.spec.study)
-            && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed) == has(oldSelf.spec.seed)
-            && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training) == has(oldSelf.spec.training)
-            && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
-            ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs
-            : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs
-            == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)
-            || self.spec.training.localSteps == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) ==
-            has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal
-            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal
-            == 0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
-            || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
-            ? self.spec.training.batchSize == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer)
-            == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)
-            == has(oldSelf.spec.training.optimizer.name) ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name
-            == oldSelf.spec.training.optimizer.name : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name)
-            ? self.spec.training.optimizer.name == "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr)
-            == has(oldSelf.spec.training.optimizer.lr) ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr
-            == oldSelf.spec.training.optimizer.lr : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ?
-            self.spec.training.optimizer.lr == 0.0001 : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay)
-            == has(oldSelf.spec.training.optimizer.weightDecay) ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay
-            == oldSelf.spec.training.optimizer.weightDecay : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay)
-            ? self.spec.training.optimizer.weightDecay == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule)
-            == has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
+            && (!has(self.spec.data.fitSplit) || self.spec.data.fitSplit == oldSelf.spec.data.fitSplit)) && (has(self.spec.data.smallTest)
+            == has(oldSelf.spec.data.smallTest) && (!has(self.spec.data.smallTest) || self.spec.data.smallTest == oldSelf.spec.data.smallTest))
+            && (has(self.spec.data.decisionWeights) == has(oldSelf.spec.data.decisionWeights) && (!has(self.spec.data.decisionWeights)
+            || self.spec.data.decisionWeights == oldSelf.spec.data.decisionWeights)) && (has(self.spec.data.classLevel) ==
+            has(oldSelf.spec.data.classLevel) && (!has(self.spec.data.classLevel) || self.spec.data.classLevel == oldSelf.spec.data.classLevel))
+            && (has(self.spec.data.positiveShares) == has(oldSelf.spec.data.positiveShares) && (!has(self.spec.data.positiveShares)
+            || self.spec.data.positiveShares == oldSelf.spec.data.positiveShares)) && (has(self.spec.data.smallestSizes) ==
+            has(oldSelf.spec.data.smallestSizes) && (!has(self.spec.data.smallestSizes) || self.spec.data.smallestSizes ==
+            oldSelf.spec.data.smallestSizes)) && (has(self.spec.data.checkLabelsAt) == has(oldSelf.spec.data.checkLabelsAt)
+            && (!has(self.spec.data.checkLabelsAt) || self.spec.data.checkLabelsAt == oldSelf.spec.data.checkLabelsAt))))
+            && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites))
+            && (has(self.spec.study) == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study))
+            && (has(self.spec.seed) == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed))
+            && (has(self.spec.training) == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs)
+            == has(oldSelf.spec.training.localEpochs) ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs
+            == oldSelf.spec.training.localEpochs : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs
+            == 2 : oldSelf.spec.training.localEpochs == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps)
+            && (!has(self.spec.training.localSteps) || self.spec.training.localSteps == oldSelf.spec.training.localSteps))
+            && (has(self.spec.training.proximal) == has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal)
+            || self.spec.training.proximal == oldSelf.spec.training.proximal : !has(self.spec.model.auto) && (has(self.spec.training.proximal)
+            ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal == 0.0)) && (has(self.spec.training.batchSize)
+            == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize) || self.spec.training.batchSize ==
+            oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize) ? self.spec.training.batchSize
+            == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer) == has(oldSelf.spec.training.optimizer)
+            && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name) == has(oldSelf.spec.training.optimizer.name)
+            ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name == oldSelf.spec.training.optimizer.name
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name) ? self.spec.training.optimizer.name ==
+            "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr) == has(oldSelf.spec.training.optimizer.lr)
+            ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr == oldSelf.spec.training.optimizer.lr
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ? self.spec.training.optimizer.lr == 0.0001
+            : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay) == has(oldSelf.spec.training.optimizer.weightDecay)
+            ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay == oldSelf.spec.training.optimizer.weightDecay
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay) ? self.spec.training.optimizer.weightDecay
+            == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule) ==
+            has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
             == oldSelf.spec.training.optimizer.schedule : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.schedule)
             ? self.spec.training.optimizer.schedule == "constant" : oldSelf.spec.training.optimizer.schedule == "constant"))))
             && (has(self.spec.training.loss) == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss

@@ -839,9 +839,10 @@ spec:
                         maximum: 127
                   minCases:
                     type: integer
-                    description: 'A threshold on each released metric or count: none of fewer patients leaves. Comparing releases
-                      can still show one patient''s score, unless they have noise. A dataset with fewer training patients
-                      takes no part. Cases are counted where a training program does not name its patients'
+                    description: 'A threshold on each released metric or count: none of fewer patients leaves, except inside
+                      the secure sum of three or more sites'' tests. Comparing releases can still show one patient''s score,
+                      unless they have noise. A dataset with fewer training patients takes no part. Cases are counted where
+                      a training program does not name its patients'
                     default: 5
                     minimum: 0
                   evaluation:

@@ -348,7 +348,7 @@ class Dataset:
                 is_program=selection.is_program,
             )
             if selection.fits_split_to_classes:
-                splits = without_unscorable_groups(self.table, patients, splits, selection.min_cases)
+                splits = without_unscorable_groups(self.table, patients, splits, data, selection.min_cases)
         left_out = copies_of_held_out(self.table, splits, copies) if not selection.is_external else set()
         splits = [Split.UNUSED if position in left_out else split for position, split in enumerate(splits)]
         cases = list(map(PlacedCase, checked, patients, splits))

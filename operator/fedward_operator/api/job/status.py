@@ -90,7 +90,10 @@ class SiteOutlook(Resource):
     site: Name = Field(description="Name of the site")
     training: Sentence = Field(description="Whether it can train")
     validation: Sentence = Field(description="Whether its validation scores can leave")
-    test: Sentence = Field(description="Whether its test scores can leave")
+    test: Sentence = Field(description="Whether its test scores can leave, by themselves or in a secure sum")
+    missing: Sentence | None = Field(
+        None, description="Which pooled test figures can lack the site, and what would complete them"
+    )
     caveat: Sentence | None = Field(None, description="What the answers cannot take into account")
 
 
@@ -177,7 +180,8 @@ class FederatedJobStatus(Resource):
         None,
         max_length=256,
         description="What each site can contribute, by its statistics when the plan was made. A split that its "
-        "dataset declares, or that it keeps for an approved study, can change the answers",
+        "dataset declares, or that it keeps for an approved study, can change the answers. Removed when the job "
+        "completes",
     )
     sites: tuple[SiteInJob, ...] = Field(
         (), max_length=256, description="Selected sites", json_schema_extra=keyed_by("name")

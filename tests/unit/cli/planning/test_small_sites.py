@@ -6,11 +6,13 @@ import numpy as np
 import pytest
 import yaml
 from tests.unit.cli.scans import write_site
+from tests.unit.imaging.datasets import classified_sites
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.begun import BegunRun
+from fedward_cli.jobs.overrides import parse_override
 from fedward_cli.jobs.saving import configure_for_hub
 from fedward_cli.local.compare.trainings import Design
 from fedward_cli.local.compare.variants import choose_variants
@@ -178,3 +180,34 @@ def test_a_comparison_that_began_without_a_fitted_split_keeps_its_patients(root,
     Folder(first.folder).make()
     Folder(first.folder).plan.write_bytes(begun.canonical())
     assert len(cases_in_test(design.job_of(second))) == 3
+
+
+@pytest.fixture
+def rare_diagnosis(tmp_path):
+    """Return a job of three hospitals, each of which has three malignant cases among 20."""
+    sites = ["east", "north", "south"]
+    for site in sites:
+        classified_sites.site(tmp_path / site, diagnosis=["malignant"] * 3 + ["benign"] * 17)
+    return job_at(tmp_path, sites, "data.targets=[{name: diagnosis, classes: [benign, malignant]}]")
+
+
+def test_a_local_plan_counts_the_small_tests_that_its_sites_will_sum(rare_diagnosis):
+    job = configure_job(rare_diagnosis, print)
+    assert [size.counted.test for size in job.site_sizes().values()] == [5, 5, 5]
+    assert [row["test"] for row in job.outlook(job.plan()).rows()] == ["yes"] * 3
+
+
+def test_a_run_that_began_without_a_sum_keeps_its_plan(rare_diagnosis):
+    job = configure_job(rare_diagnosis, print)
+    data = job.plan().data.model_copy(update={"small_test": None})
+    begun = job.plan().model_copy(update={"sums_tests": False, "data": data})
+    assert job.resuming(BegunRun(begun, job.set_fields)).plan() == begun
+
+
+def test_variants_without_a_sum_test_the_patients_of_the_summed_job(rare_diagnosis, tmp_path):
+    variants = choose_variants(None, {"plain": [parse_override("aggregation.secure=false", "test")]}, ())
+    design = Design(rare_diagnosis, tmp_path / "out", configure_job(rare_diagnosis, print).plan, has_own_policies=True)
+    trainings = [each for each in design.trainings(variants, 1) if each.variant.site in (None, "east")]
+    tested = [cases_in_test(design.job_of(each)) for each in trainings]
+    assert len(tested[0]) == 15
+    assert tested == [tested[0]] * 4

@@ -37,3 +37,17 @@ def test_an_update_is_charged_once_it_is_ready_and_counts_once_for_all_its_sums(
     assert (period.spent_epsilon, period.spent_epsilon_of_patients) == (4.0, 2)
     assert job.protection.filtered == [(2.0, 1e-5)] * 2
     assert (job.protection.uploads, job.protection.unmasked) == (1, 0)
+
+
+def test_a_summed_test_counts_once_for_all_its_attempts_and_names_the_other_sites():
+    added = JOB | {"model": "ab", "members": dict.fromkeys(["north", "south", "west"], "key"), "cells": {"auc": [1]}}
+    beside = JOB | {"metrics": {}, "is_summed": True, "main_scores": [{"metric": "auc", "value": 0.9}]}
+    attempt = [("test_ready", JOB | {"model": "ab", "marks": []}), ("test_sum", added)]
+    events = [("genesis", {"site": "north"}), *attempt, *attempt, ("evaluation", beside)]
+
+    summary = Summary({"time": "2026-03-04T12:00:00Z", "event": event, "facts": facts} for event, facts in events)
+
+    (period,), (job,) = summary.periods, summary.jobs
+    assert (period.scores, period.scores_without_noise) == (2, 2)
+    assert job.protection.summed_with == ("south", "west")
+    assert list(dict(job.protection.rows())) == ["Held-out patients", "Test"]

@@ -13,7 +13,7 @@ from fedward_cli.cluster.gateway import Spent
 from fedward_cli.study.pages import as_html
 from fedward_cli.study.review import review
 from fedward_operator.site.admission import violates_privacy
-from fedward_protocol.plan import Study
+from fedward_protocol.plan import Data, Rounds, Study
 
 
 @pytest.mark.parametrize(
@@ -130,3 +130,29 @@ def test_the_sheet_says_what_the_model_does_only_for_a_built_in_task():
 def test_the_sheet_says_who_keeps_thumbnails(has_claims):
     kept = dict(review(subject(plan_for(), policy(stateVolume={"enabled": has_claims}))).for_patients)["Kept here"]
     assert ("unnamed thumbnails" in kept, "daily check" in kept) == (True, has_claims)
+
+
+@pytest.mark.parametrize(
+    ("sums_tests", "limits", "external", "is_stated"),
+    [
+        (True, {}, None, True),
+        (False, {}, None, False),
+        (True, {"intervals": False}, None, False),
+        (True, {"maxMetrics": 3}, None, False),
+        (True, {}, ["north"], False),
+    ],
+)
+def test_both_sheets_state_a_sum_of_the_tests_if_the_hospital_takes_part(sums_tests, limits, external, is_stated):
+    plan = plan_for(
+        sites=("east", "north", "south", "west"),
+        data=Data(dataset="brats", test_fraction=0.2),
+        rounds=Rounds(count=3, quorum=3, deadline_s=60, grace_s=1),
+        aggregation={"algorithm": "FedAvg", "secure": True},
+        evaluation={"externalSites": external},
+        sums_tests=sums_tests,
+    )
+    found = review(subject(plan, policy(privacy={"minCases": 7, "evaluation": limits})))
+    facts = {fact for each in found.leaving for fact in each.facts}
+
+    assert ("The total can describe fewer than 7 patients" in found.opening[0][1]) == is_stated
+    assert facts & {"cells", "main_scores", "marks"} == ({"cells", "main_scores", "marks"} if is_stated else set())

@@ -62,9 +62,21 @@ def test_a_classifiers_groups_have_room_for_two_classes(patients, expected):
     assert split_sizes(patients, plan_with(targets=[{"name": "diagnosis"}]).data, 5) == SplitSizes(*expected)
 
 
-@pytest.mark.parametrize(("is_private", "expected"), [(False, {0, 15}), (True, {15})])
-def test_a_diagnosis_moves_a_whole_group_or_nobody_and_in_a_private_job_nobody(tmp_path, is_private, expected):
-    data = plan_with(targets=[{"name": "diagnosis"}]).data
+@pytest.mark.parametrize(
+    ("patients", "expected"), [(12, (12, 0, 0)), (13, (8, 0, 5)), (40, (32, 0, 8)), (48, (28, 10, 10))]
+)
+def test_a_small_test_needs_only_min_cases_patients_but_the_validation_as_many_as_ever(patients, expected):
+    data = plan_with(targets=[{"name": "diagnosis"}], small_test=True).data
+    assert split_sizes(patients, data, 5) == SplitSizes(*expected)
+
+
+@pytest.mark.parametrize(
+    ("is_private", "is_small", "expected"), [(False, None, {0, 15}), (True, None, {15}), (False, True, {8})]
+)
+def test_a_diagnosis_moves_a_whole_group_or_nobody_and_in_a_private_job_or_a_small_test_nobody(
+    tmp_path, is_private, is_small, expected
+):
+    data = plan_with(targets=[{"name": "diagnosis"}], small_test=is_small).data
     selection = Selection(data, targets=data.wanted_classes, min_cases=5)
     selection = replace(selection, joins_near_copies=not is_private)
     tests = set()

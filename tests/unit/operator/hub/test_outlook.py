@@ -117,6 +117,7 @@ def test_the_table_equals_what_the_gateways_release(tmp_path, seed):
     for row, count, least in zip(outlook.rows(), patients, min_cases, strict=True):
         name = row.pop("site")
         assert row.pop("caveat")
+        row.pop("missing", None)
         contributed = run_site(tmp_path, plan, name, count, least)
         able += "training" in contributed
         assert {split for split, answer in row.items() if answer == "yes"} == contributed
@@ -132,7 +133,9 @@ def test_the_table_equals_what_the_gateways_release(tmp_path, seed):
 def test_a_classifiers_answers_are_as_sure_as_they_sound(tmp_path):
     random = Random(0)
     sites = [(count, round(count * random.uniform(0.1, 0.5))) for count in range(20, 220, 5)]
-    plan, outlook = plan_at_hub([with_diagnoses(*each) for each in sites], [5] * len(sites), data=CLASSIFIER)
+    plan, outlook = plan_at_hub(
+        [with_diagnoses(*each) for each in sites], [5] * len(sites), data=CLASSIFIER, aggregation={"secure": False}
+    )
     outcomes = Counter()
     for name, (patients, malignant) in factories.named(sites).items():
         contributed = run_site(tmp_path, plan, name, patients, 5, malignant)

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.autoconfig import factories
 from tests.unit.autoconfig.classification.factories import plan_for
 from tests.unit.autoconfig.study_sizes import hospital
-from tests.unit.operator.hub.factories import SITES, spec
+from tests.unit.operator.hub.factories import RUNNING, SITES, SimulatedJob, aggregator, spec
 from tests.unit.operator.hub.simulated_hub import Hub, join, settle
 from tests.unit.operator.made_up_statistics import statistics
 from tests.unit.operator.site.policies import sharing
@@ -81,9 +81,18 @@ async def test_a_jobs_status_names_the_site_whose_policy_will_withhold_scores():
     for site in SITES:
         join(hub, site, json.loads(published(sharing(min_cases=30 if site == "east" else 0), shared)))
     await settle(hub, spec())
-    message = find(hub.api.status["conditions"], "SettingsChecked")["message"]
+    message = find(hub.api.status["conditions"], "ScoresExpected")["message"]
     assert [site for site in SITES if site in message] == ["east"]
     assert [row["site"] for row in hub.api.status["outlook"] if row["validation"] != "yes"] == ["east"]
+
+    job = SimulatedJob()
+    job.status = hub.api.status
+    assert "outlook" in job.after(10, **RUNNING).status
+    assert job.condition("ScoresExpected") == ("False", "SettingsDoubtful")
+    job.after(10, **RUNNING | {"aggregator": aggregator(complete=True)})
+    assert job.condition("Completed") == ("True", "Completed")
+    assert "outlook" not in job.status
+    assert find(job.status["conditions"], "ScoresExpected") is None
 
 
 def test_a_misspelt_dataset_gets_the_offered_names_with_the_closest_first():

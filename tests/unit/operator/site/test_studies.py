@@ -315,7 +315,7 @@ async def test_an_approval_of_0_9_covers_no_other_protection(hospital):
 
 async def test_a_kept_approval_covers_a_fitted_split_and_gives_it_the_studys_patients(hospital):
     await hospital.delete_at_hub("first")
-    hospital.submit("fitted", data=Data(dataset="brats", fit_split=True))
+    hospital.submit("fitted", data=Data(dataset="brats", fit_split=True, small_test=True))
     assert await hospital.verdict("fitted") == RUNS
     assert (await hospital.study_in_token("fitted"))["job"] == "uid-of-first"
 

@@ -13,6 +13,7 @@ from fedward_cli.study.differences import compare
 from fedward_cli.study.subject import Subject
 from fedward_operator import naming
 from fedward_operator.api.job import Resources, SiteJobSpec
+from fedward_operator.site.studies import uncovered_fields
 from fedward_operator.site.study_terms import MAY_VARY_IN_REQUEST, fields_outside, study_digest
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import GaussianNoise, Plan, Study
@@ -21,6 +22,7 @@ from fedward_protocol.privacy.changes import MAY_BE_OFF, MAY_VARY
 
 NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}
 SECURE = {"aggregation.secure": True}
+SUMMABLE = SECURE | {"data.testFraction": 0.2}
 PRIVATE = "training.differentialPrivacy"
 BASE = {"sites": ["east", "north", "south", "west"], "rounds.quorum": 4, "study.purpose": "To outline tumours."}
 NOISY = {f"{PRIVATE}.targetEpsilon": 3, f"{PRIVATE}.sharedNoise": {}, "evaluation.noise.epsilon": 3}
@@ -38,6 +40,7 @@ OTHER_VALUES = {
     "data.dataset": "other",
     "data.format": "nnunet",
     "data.fitSplit": True,
+    "data.smallTest": True,
     "data.modalities": ["t1c"],
     "data.regions": {"liver": ["liver"]},
     "data.targets": [{"name": "hiv"}],
@@ -63,6 +66,7 @@ OTHER_VALUES = {
     "training.predictionChecks": True,
     "training.coarseProfile": True,
     "sendsCountsAndSizes": True,
+    "sumsTests": True,
     "training.penalties": [1],
     "evaluation.maxMetrics": 100,
     "evaluation.externalSites": ["west"],
@@ -120,7 +124,7 @@ FIELDS = PATHS - {path.rpartition(".")[0] for path in PATHS}
 
 @pytest.mark.parametrize("field", sorted(FIELDS - MAY_VARY))
 def test_each_field_of_the_schema_that_is_not_listed_puts_a_job_outside(field):
-    approved = {field: 2} if field.endswith("noiseMultiplier") else NOISY
+    approved = {f"{PRIVATE}.noiseMultiplier": {field: 2}, "sumsTests": SUMMABLE}.get(field, NOISY)
     change = {field: OTHER_VALUES[field]}
     assert outside(approved, change, may_protect_more=False) == [field]
     protects_more = field in ("aggregation.secure", "privacy.filters", f"{PRIVATE}.sharedNoise.colludingSites")
@@ -128,6 +132,16 @@ def test_each_field_of_the_schema_that_is_not_listed_puts_a_job_outside(field):
     is_harmless = protects_more or field in ("study.title", "study.contact")
     assert bool(marked_in_review(approved, change)) != is_harmless
     assert study_digest(view(plan_with(approved))) != study_digest(view(plan_with(approved | change)))
+
+
+def test_a_study_that_0_13_has_approved_keeps_its_digest_and_covers_no_sum_of_the_tests():
+    approved = view(plan_with(SUMMABLE))
+    assert study_digest(approved) == "55d13b3517c6b7520aaec3551f601b61071f1ba8fec6b59da858def81ee4922e"
+    assert uncovered_fields(view(plan_with(SUMMABLE | {"sumsTests": True})), approved) == ["sumsTests"]
+
+
+def test_a_study_with_a_sum_of_the_tests_covers_a_job_without_one():
+    assert outside(SUMMABLE | {"sumsTests": True}, {"sumsTests": False}) == []
 
 
 def test_each_field_has_a_row_in_the_table_of_effects():
